@@ -1,6 +1,6 @@
 //! One end of a link: the probe schedule, the estimators and the failure detector together.
 
-use std::{collections::VecDeque, ops::Range, time::Duration};
+use std::{collections::VecDeque, time::Duration};
 
 use longspan_proto::{
     ids::BootId,
@@ -9,81 +9,15 @@ use longspan_proto::{
 };
 
 use super::{
-    Event, LinkState, Loss,
+    Event, LinkState, LinkUse, Loss, ProbeIntervals,
     detector::{
-        DOWN_PROBES, DOWN_PROBES_MAX, Detector, Evidence, Limits, SUSPECT_SILENCE_MIN, down_probes,
+        DOWN_PROBES_MAX, Detector, Evidence, Limits, SUSPECT_SILENCE_MIN, down_probes,
         suspect_probes,
     },
     estimator::Estimator,
+    pauses::Pauses,
 };
 use crate::graph::Metrics;
-
-/// Time between probes, by state and use of the link.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProbeIntervals {
-    /// Tracks cross the link. Two missing probes are noticed after 50 ms, which leaves 200 of the
-    /// 250 ms that a failover may take for jitter and the failover itself. At 80 B on the wire this
-    /// costs 26 kbit/s, 1 % of one video track.
-    pub active: Duration,
-    /// The same while packets of the session leave more often than `active`. These prove the link alive; probes are
-    /// needed for its delay and loss only. Also against the direction of the tracks.
-    pub carrying: Duration,
-    /// Tracks would move to the link, so its state and delay must be known when they do.
-    pub backup: Duration,
-    /// Neither.
-    pub idle: Duration,
-    /// A new connection, for `settling_for`, so that it has good measurements early.
-    pub settling: Duration,
-    /// See `settling`.
-    pub settling_for: Duration,
-    /// The link is suspected: fifteen probes in 75 ms. It lasts at most 200 probes
-    /// (`DOWN_PROBES_MAX`) and one round trip.
-    pub suspect: Duration,
-    /// The link is down; five consecutive round trips bring it up again.
-    pub down: Duration,
-}
-
-impl Default for ProbeIntervals {
-    fn default() -> Self {
-        ProbeIntervals {
-            active: Duration::from_millis(25),
-            carrying: Duration::from_millis(100),
-            backup: Duration::from_millis(200),
-            idle: Duration::from_secs(1),
-            settling: Duration::from_millis(200),
-            settling_for: Duration::from_secs(5),
-            suspect: Duration::from_millis(5),
-            down: Duration::from_millis(200),
-        }
-    }
-}
-
-impl ProbeIntervals {
-    /// For a link inside a reliable transport. That stalls for a few round trips after a lost packet, which is no failure.
-    pub fn reliable() -> ProbeIntervals {
-        ProbeIntervals {
-            active: Duration::from_millis(100),
-            suspect: Duration::from_millis(50),
-            ..ProbeIntervals::default()
-        }
-    }
-}
-
-/// What a link is used for.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LinkUse {
-    /// Nothing at present.
-    #[default]
-    Idle,
-    /// Tracks would move to it.
-    Backup,
-    /// Tracks leave over it. Their receiver moves them when the link fails, so this end need not know as soon.
-    Sending,
-    /// Tracks arrive over it.
-    Receiving,
-    /// Both, or calls cross it.
-    Active,
-}
 
 /// Inputs of a [`Prober`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,13 +78,6 @@ const STOPPED: Duration = Duration::from_millis(100);
 /// For this long after a late timer, packets taken from the socket have waited there, and their
 /// delay means nothing.
 const STALE_TIME: Duration = Duration::from_millis(100);
-/// A peer that was paused is likely to be paused again, so for this long its link goes down only after
-/// [`DOWN_PROBES_MAX`]. It is suspected, and its tracks leave, as early as ever.
-const PAUSES_RECUR: Duration = Duration::from_secs(60);
-/// A process with two pauses of this length within [`STARVED_FOR`] is short of CPU. Rerouting costs it more, and gains nothing
-/// that its own next pause would not lose, so it allows its peers as long a silence (Dadgar et al., "Lifeguard", 2018).
-const STARVING_PAUSE: Range<Duration> = Duration::from_millis(200)..Duration::from_secs(1);
-const STARVED_FOR: Duration = Duration::from_secs(5);
 /// Most own probes remembered until they are echoed; beyond it the oldest are forgotten. Enough for
 /// the probes before a link is declared down, and for a round trip of three seconds at the shortest
 /// interval.
@@ -189,13 +116,7 @@ pub struct Prober {
     suspected_at: Time,
     /// When packets arrived again after the suspicion.
     returned_at: Option<Time>,
-    /// Since the suspicion: own probes that have arrived, and probes of either end that were lost.
-    arrived_since: u32,
-    lost_since: u32,
-    /// Until then the peer is expected to pause.
-    pauses_until: Time,
-    /// When this process was last paused, and the further silence that it allows for [`STARVED_FOR`] from then.
-    own_pause: Option<(Time, Duration)>,
+    pauses: Pauses,
     /// When the last packet arrived.
     last_received: Time,
     packets: u64,
@@ -246,10 +167,7 @@ impl Prober {
             asking_since: None,
             suspected_at: now,
             returned_at: None,
-            arrived_since: 0,
-            lost_since: 0,
-            pauses_until: now,
-            own_pause: None,
+            pauses: Pauses::default(),
             last_received: now,
             packets: 0,
             newest: None,
@@ -448,10 +366,7 @@ impl Prober {
             self.was_stopped = true;
             self.next_probe = now;
         }
-        self.own_pause.take_if(|(at, _)| *at + STARVED_FOR <= now);
-        if STARVING_PAUSE.contains(&late) {
-            self.own_pause = Some((now, self.own_pause.map_or(Duration::ZERO, |_| late)));
-        }
+        self.pauses.handle_lateness(now, late);
         self.last_run = self.last_run.max(now);
     }
 
@@ -474,7 +389,7 @@ impl Prober {
         let gap = self
             .newest
             .map_or(0, |(seq, ..)| probe.seq.wrapping_sub(seq) - 1);
-        self.lost_since = self.lost_since.saturating_add(gap);
+        self.pauses.count(0, gap);
         self.newest = Some((probe.seq, probe.sent, now));
         let announced = probe.next().min(ANNOUNCED_INTERVAL_MAX);
         let spacing = std::mem::replace(&mut self.announced_interval, announced);
@@ -511,8 +426,7 @@ impl Prober {
             }
             let arrived = received.wrapping_sub(received_before);
             let lost = echo.seq.wrapping_sub(seq).saturating_sub(arrived);
-            self.arrived_since = self.arrived_since.saturating_add(arrived);
-            self.lost_since = self.lost_since.saturating_add(lost);
+            self.pauses.count(arrived, lost);
             // Probes lost while the link is down belong to the outage.
             if self.state() != LinkState::Down {
                 let spacing = self.interval(now);
@@ -617,10 +531,7 @@ impl Prober {
     /// The silence that makes the link suspect.
     fn silence_limit(&self) -> Duration {
         let expected = self.expected_interval() * self.suspect_after;
-        let patience = self
-            .own_pause
-            .map_or(Duration::ZERO, |(_, patience)| patience);
-        expected.max(SUSPECT_SILENCE_MIN) + self.allowance() + patience
+        expected.max(SUSPECT_SILENCE_MIN) + self.allowance() + self.pauses.patience()
     }
 
     fn update_state(&mut self, now: Time) {
@@ -632,7 +543,7 @@ impl Prober {
         // Only a suspected link can go down.
         let intervals = &self.intervals;
         let down_after = |loss: &Loss| match before {
-            LinkState::Suspect if now < self.pauses_until => DOWN_PROBES_MAX,
+            LinkState::Suspect if self.pauses.are_expected(now) => DOWN_PROBES_MAX,
             LinkState::Suspect => down_probes(loss, intervals.active, intervals.suspect),
             LinkState::Up | LinkState::Down => u32::MAX,
         };
@@ -653,7 +564,7 @@ impl Prober {
                 self.next_probe = now;
                 self.suspected_at = now;
                 self.returned_at = None;
-                (self.arrived_since, self.lost_since) = (0, 0);
+                self.pauses.handle_suspicion();
             }
             Event::Down(_) => {
                 self.round_trips = 0;
@@ -662,17 +573,10 @@ impl Prober {
             }
             Event::Up => {
                 self.next_probe = self.next_probe.min(now + self.interval(now));
-                if self.was_paused() && (before == LinkState::Down || now < self.pauses_until) {
-                    self.pauses_until = now + PAUSES_RECUR;
-                }
+                self.pauses.handle_up(now, before == LinkState::Down);
             }
         }
         self.update_expectations(now);
-    }
-
-    /// An outage loses the probes of the silence. A paused process finds them in its socket.
-    fn was_paused(&self) -> bool {
-        self.arrived_since >= DOWN_PROBES && self.lost_since <= self.arrived_since / 3
     }
 
     /// Whether packets arrive again after a silence, but it is not known yet whether the link
@@ -710,7 +614,7 @@ impl Prober {
             unheard_for: oldest.map_or(Duration::ZERO, |sent| now.saturating_since(sent)),
             is_unsettled: self.is_unsettled(now),
             round_trips: self.round_trips,
-            was_paused: self.was_paused(),
+            was_paused: self.pauses.was_paused(),
             recovering_for: now.saturating_since(self.recovering_since),
         }
     }

@@ -1,22 +1,26 @@
 //! The values of the state's keys in the store.
 
+mod encodings;
+mod policies;
+
 use std::collections::BTreeSet;
 
 pub use longspan_api::{NodeNet, Retention, Revocation, TenantEdge};
 use longspan_proto::{
     ids::{BootId, Generation, NodeId, Region, Zone},
-    wire::{Role, ticket::Terms},
+    wire::Role,
 };
 use longspan_routing as routing;
 use longspan_topology::{
     geo,
     graph::{self, Country},
-    policy::{self, Mode},
 };
 use serde::{Deserialize, Serialize};
 
-use super::key::{GroupId, Key, parse_generation};
+use super::key::{GroupId, Key};
+use encodings::{generation, hex, hex_u64, optional_generation, role};
 use longspan_store::{Compare, LeaseId, Txn, Write};
+pub use policies::{Expiry, PathPolicy, Policy, PolicyClass, Scope};
 
 /// `nodes/{id}`: a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -183,112 +187,6 @@ pub struct LastMove {
     /// Why the room stayed; none: it moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
-}
-
-/// `tenants/{tenant}/rooms/{room}/policy`: an operator's policy for a room. The room need not exist.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Policy {
-    /// Rises with each change of the room's policy.
-    #[serde(rename = "word", with = "generation")]
-    pub version: Generation,
-    /// How much of its log is kept.
-    #[serde(flatten)]
-    pub retention: Retention,
-    /// Which paths its tracks may take; none: any.
-    #[serde(rename = "ways", default, skip_serializing_if = "Option::is_none")]
-    pub paths: Option<PathPolicy>,
-    /// The operator's reason.
-    pub reason: String,
-    /// Who requested it.
-    pub owner: String,
-    /// When it was requested, Unix ms.
-    pub since_ms: u64,
-    /// Its tenant was removed. It only confines the room's log, and is deleted with the room.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_orphaned: bool,
-    /// It came with the creation of its room, and may be deleted after the room's end.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_with_room: bool,
-    /// Set if it may be deleted although it has a residency or a retention.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expiry: Option<Expiry>,
-    /// An operator has locked its residency.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_locked: bool,
-}
-
-/// Which paths tracks may take: a policy class and its number.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PathPolicy {
-    /// The class's number in route tables and tickets.
-    #[serde(rename = "class")]
-    pub number: u8,
-    /// The class.
-    #[serde(flatten)]
-    pub class: PolicyClass,
-    /// What the class's countries apply to.
-    #[serde(default, skip_serializing_if = "Scope::is_media")]
-    pub scope: Scope,
-}
-
-/// What a residency applies to.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Scope {
-    /// The relays that carry the room's streams.
-    #[default]
-    Media,
-    /// All nodes that carry or store its streams, messages and events.
-    All,
-}
-
-impl Scope {
-    fn is_media(&self) -> bool {
-        *self == Scope::Media
-    }
-}
-
-impl PathPolicy {
-    /// The terms of the ticket that subscriptions to such a track carry.
-    pub fn terms(&self) -> Terms {
-        let mode = self.class.mode;
-        Terms {
-            policy: self.number,
-            residency: self.class.countries().collect(),
-            // Rooms of the default mode have the nodes' deadline, with a policy or without one.
-            deadline_ms: match mode == Mode::default() {
-                true => 0,
-                false => mode.budget().as_millis() as u32,
-            },
-            ..Terms::default()
-        }
-    }
-}
-
-/// `classes/{number}`: a policy class.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PolicyClass {
-    /// The latency budget.
-    pub mode: Mode,
-    /// The countries that tracks may cross (ISO 3166-1 alpha-2); empty: all.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub residency: BTreeSet<String>,
-}
-
-impl PolicyClass {
-    fn countries(&self) -> impl Iterator<Item = Country> {
-        self.residency
-            .iter()
-            .filter_map(|text| graph::country(text))
-    }
-
-    /// The class as the router takes it.
-    pub fn policy(&self) -> policy::Class {
-        policy::Class {
-            mode: self.mode,
-            residency: self.countries().collect(),
-        }
-    }
 }
 
 /// `groups/{id}`: a placement group, the relays that replicate the logs of its rooms.
@@ -491,103 +389,12 @@ impl Election {
     }
 }
 
-/// A generation as `"era.counter"`.
-mod generation {
-    use longspan_proto::ids::Generation;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub fn serialize<S: Serializer>(g: &Generation, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(g)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Generation, D::Error> {
-        let text = String::deserialize(d)?;
-        let parsed = super::parse_generation(&text);
-        parsed.ok_or_else(|| D::Error::custom(format!("{text:?} is not a valid era.counter")))
-    }
-}
-
-/// The same where there may be none.
-mod optional_generation {
-    use longspan_proto::ids::Generation;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub fn serialize<S: Serializer>(g: &Option<Generation>, s: S) -> Result<S::Ok, S::Error> {
-        match g {
-            Some(g) => s.collect_str(g),
-            None => s.serialize_none(),
-        }
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Generation>, D::Error> {
-        let Some(text) = Option::<String>::deserialize(d)? else {
-            return Ok(None);
-        };
-        let parsed = super::parse_generation(&text).map(Some);
-        parsed.ok_or_else(|| D::Error::custom(format!("{text:?} is not a valid era.counter")))
-    }
-}
-
-mod hex_u64 {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub fn serialize<S: Serializer>(number: &u64, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(&format_args!("{number:016x}"))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<u64, D::Error> {
-        let text = String::deserialize(d)?;
-        u64::from_str_radix(&text, 16).map_err(D::Error::custom)
-    }
-}
-
-mod hex {
-    use longspan_proto::ids::BootId;
-    use serde::{Deserializer, Serializer};
-
-    pub fn serialize<S: Serializer>(boot: &BootId, s: S) -> Result<S::Ok, S::Error> {
-        super::hex_u64::serialize(&boot.0, s)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<BootId, D::Error> {
-        super::hex_u64::deserialize(d).map(BootId)
-    }
-}
-
-mod role {
-    use longspan_proto::wire::Role;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub fn serialize<S: Serializer>(role: &Role, s: S) -> Result<S::Ok, S::Error> {
-        s.serialize_str(super::role_name(*role))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Role, D::Error> {
-        match &*String::deserialize(d)? {
-            "relay" => Ok(Role::Relay),
-            "edge" => Ok(Role::Edge),
-            other => Err(D::Error::custom(format!("{other:?} is not a valid role"))),
-        }
-    }
-}
-
 /// `relay` or `edge`.
 pub fn role_name(role: Role) -> &'static str {
     match role {
         Role::Relay => "relay",
         Role::Edge => "edge",
     }
-}
-
-/// What decides when a room's setting is deleted.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Expiry {
-    /// Since when its room is gone, Unix ms.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gone_ms: Option<u64>,
-    /// Its room has come back, and has relied on it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_reused: bool,
 }
 
 #[cfg(test)]
