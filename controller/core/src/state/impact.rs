@@ -1,9 +1,12 @@
-//! Which running classes an operator's change stops, and the command that takes it back.
+//! Which running classes an operator's change stops, and the command that undoes it.
 
 use std::collections::BTreeSet;
 
 use longspan_api::Impact;
-use longspan_proto::ids::{NodeId, RoomName};
+use longspan_proto::{
+    ids::{NodeId, RoomName},
+    wire::Role,
+};
 use longspan_routing::Router;
 
 use super::{
@@ -61,10 +64,21 @@ impl State {
         if matches!(request.action, MembershipAction::Unrevoke) {
             return Ok(None);
         }
-        let (id, mut rooms) = (
-            &request.node,
-            self.rooms_unheard_at(|edge| *edge == request.node),
-        );
+        let id = &request.node;
+        // Which relays a cut-off edge uses now is unknown.
+        let region = self
+            .membership
+            .known()
+            .find(|(other, known)| {
+                *other == id && known.info.role == Role::Relay && !self.nodes.contains_key(id)
+            })
+            .map(|(_, known)| &known.info.region);
+        let beside = self
+            .membership
+            .known()
+            .filter(|(_, known)| Some(&known.info.region) == region);
+        let beside = BTreeSet::from_iter(beside.map(|(edge, _)| edge));
+        let mut rooms = self.rooms_unheard_at(|edge| edge == id || beside.contains(edge));
         let stopped = self.rooms.iter().filter(|(name, room)| {
             let loses_log = room.has_sessions()
                 && room
@@ -175,7 +189,7 @@ impl State {
             return stops;
         }
         let warning = format!(
-            "running recordings ({recordings}) end if their store is outside the residency; check longspan recording ls, and start them again"
+            "running recordings ({recordings}) end if their store is outside the residency, and start again if that is undone during the class"
         );
         Some(match stops {
             Some(stops) => Impact {

@@ -10,7 +10,7 @@ use longspan_proto::{
     control::Job,
     ids::{NodeId, RoomName},
 };
-use longspan_store::{Collection, Transaction};
+use longspan_store::{Author, Collection, Transaction};
 use metrics::{counter, gauge};
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Error,
-    jobs::{Feature, Round, Work, placement::Edge},
+    jobs::{Feature, Round, WORKING, Work, placement::Edge},
     webhooks::job_payload,
 };
 
@@ -102,6 +102,7 @@ impl Feature for Recordings {
 
     async fn start(&self) -> Result<bool, Error> {
         self.adopt_orphans().await?;
+        self.start_successors().await?;
         if let Err(why) = self.note_directories().await {
             tracing::debug!(%why, "cannot store the edges' directories");
         }
@@ -231,6 +232,31 @@ impl Feature for Recordings {
 }
 
 impl Recordings {
+    async fn start_successors(&self) -> Result<(), Error> {
+        let mut displaced: Vec<_> = (self.all.view()?.find(WORKING))
+            .filter(|(_, recording)| recording.progress.is_displaced)
+            .map(|(_, recording)| recording.clone())
+            .collect();
+        if displaced.is_empty() {
+            return Ok(());
+        }
+        let due = self.cx.backbone.inspect(move |state| {
+            displaced.retain(|ended| ended.needs_successor(&state.room_activity(&ended.name())));
+            displaced
+        });
+        let starts = stream::iter(due.await?).for_each_concurrent(STARTS, |ended| async move {
+            let author = Author {
+                owner: ended.started_by.clone(),
+                reason: format!("the residency that ended {} was undone", ended.id),
+            };
+            if let Err(why) = self.try_to_start(&ended.name(), Some(&author)).await {
+                tracing::debug!(room = %ended.name(), %why, "cannot start a recording");
+            }
+        });
+        starts.await;
+        Ok(())
+    }
+
     async fn start_by_policy(&self, room: &RoomName) {
         if let Err(why) = self.try_to_start(room, None).await {
             tracing::debug!(%room, %why, "cannot start a recording");

@@ -38,8 +38,15 @@ impl Recording {
     pub fn advance(&mut self, facts: &Facts) {
         if self.phase() == Phase::Recording {
             self.follow_room(facts);
-        } else if self.progress.blocks_policy {
-            self.progress.blocks_policy = self.class(facts, false) == Class::Running;
+        } else if self.progress.blocks_policy || self.progress.is_displaced {
+            let is_running = self.class(facts, false) == Class::Running;
+            let has_successor = facts
+                .room
+                .announced
+                .as_ref()
+                .is_some_and(|id| *id != self.id);
+            self.progress.blocks_policy &= is_running;
+            self.progress.is_displaced &= is_running && !has_successor;
         }
         match self.phase() {
             Phase::Recording => {
@@ -81,6 +88,7 @@ impl Recording {
                 self.end(now_ms, at_ms);
             }
             Class::Running if is_misplaced || now_ms >= self.started_ms + MAX_MS => {
+                self.progress.is_displaced = is_misplaced;
                 self.end(now_ms, now_ms)
             }
             Class::Running => {}
@@ -125,6 +133,13 @@ impl Recording {
         }
     }
 
+    /// Whether the residency that ended it has been undone, so that its class is to be recorded again.
+    pub fn needs_successor(&self, room: &RoomActivity) -> bool {
+        self.progress.is_displaced
+            && room.ended_ms <= self.started_ms
+            && room.allows(&self.progress.country)
+    }
+
     /// Has every segment read, and its gaps listed again.
     pub fn verify(&mut self, now_ms: u64) {
         (self.progress.verified_ms, self.progress.needs_finish) = (now_ms, true);
@@ -143,6 +158,7 @@ impl Recording {
     /// Has its objects and spools deleted.
     pub fn delete(&mut self, now_ms: u64) {
         self.progress.blocks_policy |= self.progress.ended_ms == 0;
+        self.progress.is_displaced = false;
         self.end(now_ms, now_ms);
         if self.progress.deleted_ms == 0 {
             self.progress.deleted_ms = now_ms;

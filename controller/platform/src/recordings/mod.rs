@@ -366,13 +366,20 @@ impl Recordings {
         };
         let newest =
             newest.ok_or_else(|| Error::Refused(format!("room {room} is not being recorded")))?;
-        if newest.progress.ended_ms == 0 {
+        let unfinished: Vec<_> = of_room(&*self.all.read().await?, room)
+            .filter(|recording| recording.progress.ended_ms == 0 || recording.progress.is_displaced)
+            .cloned()
+            .collect();
+        for found in unfinished {
             let stop = |recording: &mut Recording| {
-                recording.progress.blocks_policy = true;
+                (
+                    recording.progress.blocks_policy,
+                    recording.progress.is_displaced,
+                ) = (true, false);
                 recording.end(unix_ms(), unix_ms());
                 Ok(())
             };
-            self.change(&newest, stop, author, "stopped").await?;
+            self.change(&found, stop, author, "stopped").await?;
         }
         self.get(&newest.id, None).await
     }

@@ -165,6 +165,9 @@ pub struct Progress {
     pub empty_ms: u64,
     /// It was stopped on request, or could not start. No policy starts another one until the room has been empty.
     pub blocks_policy: bool,
+    /// A residency has ended it. If that is undone during its class, another recording follows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_displaced: bool,
     /// Something was uploaded that no finish job will see.
     pub needs_finish: bool,
     /// The edge that finishes or deletes it.
@@ -378,6 +381,7 @@ impl Recording {
         let it = &self.progress;
         !matches!(self.phase(), Phase::Stored | Phase::Deleted)
             || it.blocks_policy
+            || it.is_displaced
             || !it.events.is_empty()
             || it.moving.is_some()
             || self.pending_export().is_some()

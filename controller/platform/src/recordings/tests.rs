@@ -205,6 +205,12 @@ fn it_ends_when_its_store_is_no_longer_within_the_residency() {
     world.room.countries = ["DE".into()].into();
     world.run(3_000);
     assert_eq!(world.recording.state(), RecordingState::Ready);
+    assert!(!world.recording.needs_successor(&world.room));
+    world.room.countries.clear();
+    assert!(world.recording.needs_successor(&world.room));
+    (world.room.has_sessions, world.room.published_ms) = (false, None);
+    world.run(63_000);
+    assert!(!world.recording.needs_successor(&world.room));
 }
 
 #[test]

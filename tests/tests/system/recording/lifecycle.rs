@@ -64,6 +64,33 @@ async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_pol
         items(&run(&backbone, "recording ls")["recordings"]).len(),
         2
     );
+
+    // The command of the warning undoes a mistaken residency.
+    run(&backbone, "recording policy --auto off");
+    let confined = run(
+        &backbone,
+        "room policy lesson --residency DE --force --reason mistake",
+    );
+    assert!(
+        text(&confined["impact"]["warning"]).contains("recordings (1)"),
+        "{confined}"
+    );
+    newest(&backbone, "lesson", "the residency ends it", |it| {
+        it["state"] != "recording"
+    })
+    .await;
+    run(
+        &backbone,
+        &text(&confined["impact"]["undo"])["longspan ".len()..],
+    );
+    let next = newest(&backbone, "lesson", "its successor", |it| {
+        it["state"] == "recording"
+    })
+    .await;
+    assert!(
+        next["id"] != started["id"] && next["started_by"] == started["started_by"],
+        "{next}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

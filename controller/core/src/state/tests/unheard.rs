@@ -47,3 +47,15 @@ fn an_edge_that_gets_through_does_not_end_the_partition() {
     let partition = without(&[0, 3]).state().view_partition().unwrap();
     assert_eq!(partition.nodes, ["hk-edge-1", "hk-relay-1"]);
 }
+
+#[test]
+fn removing_a_cut_off_relay_warns_of_the_classes_of_its_region() {
+    let remove = MembershipRequest {
+        node: node("hk-relay-1"),
+        action: MembershipAction::Remove,
+        reason: String::new(),
+        owner: String::new(),
+    };
+    let impact = without(&[0, 3, 4]).state().membership_impact(&remove);
+    assert_eq!(impact.unwrap().unwrap().rooms, ["default/class"]);
+}
