@@ -151,18 +151,6 @@ impl GapFiller {
         });
     }
 
-    /// Silence for the gap before an Opus packet, after packet loss or discontinuous transmission. Media Source
-    /// Extensions stall at a gap. Transcoded audio has none.
-    pub fn silence_before(&self, sample: &Sample) -> Vec<Sample> {
-        let from = self
-            .audio_end
-            .filter(|_| self.is_opus())
-            .unwrap_or(sample.timestamp);
-        // A longer gap is filled as the video advances.
-        let from = from.max(sample.timestamp.saturating_sub(2 * AUDIO_MISSING_AFTER));
-        Silence::opus().in_gap(from, sample.timestamp).collect()
-    }
-
     /// Takes the timestamp of a video frame. Returns silence up to it if audio is missing.
     pub fn silence_until_video(&mut self, timestamp: u64) -> Vec<Sample> {
         self.last_video = Some(timestamp);

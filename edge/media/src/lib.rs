@@ -23,6 +23,8 @@ mod grouper;
 pub mod hls;
 mod ingest;
 mod interleaver;
+#[cfg(test)]
+mod irregular;
 pub mod opus;
 mod packet;
 mod payload;

@@ -8,17 +8,19 @@ use super::{
     fragment::{TrackRun, fragment, put_fragment},
     track_id,
 };
-use crate::{Catalog, GroupStart, Kind, STOPPED_AFTER, Sample, aac, opus};
+use crate::{Catalog, GroupStart, Kind, STOPPED_AFTER, Sample, Silence, aac, opus};
 
 /// The duration of the first video frame, in µs, if the catalog has no frame rate.
 const DEFAULT_VIDEO_DURATION: u64 = 40_000;
+/// The longest gap that is closed, in µs. Players skip a longer one.
+const LONGEST_GAP: u64 = 3_000_000;
 
 /// Writes the fragments of an endless file for Media Source Extensions, from a key frame on. The
 /// [init segment](super::init) comes before them. All viewers get the same bytes.
 ///
-/// The duration of a video frame is not known when it is written, so it has that of the frame before. A screen's
-/// frame lasts as long as the next one can take: at a longer gap, Media Source Extensions wait for a key frame.
-/// Decode times are exact.
+/// At a gap in either track, Media Source Extensions discard video until the next key frame. So silence fills gaps in the
+/// audio. The duration of a video frame is not known when it is written, so it is estimated, and a frame that follows later
+/// than that begins early. A screen's frame lasts as long as the next one can take.
 #[derive(Debug)]
 pub struct LiveMuxer {
     format: TrackFormat,
@@ -27,6 +29,9 @@ pub struct LiveMuxer {
     video_duration: u64,
     is_screen: bool,
     last_video: Option<u64>,
+    /// Frames have had composition offsets.
+    is_reordered: bool,
+    silence: Option<Silence>,
     /// Audio samples per audio frame. `None` for Opus, where each packet has its own length.
     audio_frame: Option<u32>,
     /// Where the last audio frame ended, in audio samples.
@@ -50,6 +55,11 @@ impl LiveMuxer {
             },
             is_screen: catalog.is_screen,
             last_video: None,
+            is_reordered: false,
+            silence: match catalog.audio() {
+                Some(track) if track.config == opus::CONFIG => Some(Silence::opus()),
+                _ => audio.as_ref().and_then(Silence::new),
+            },
             audio_frame: audio.map(|config| config.frame_samples),
             audio_end: 0,
         }
@@ -57,22 +67,15 @@ impl LiveMuxer {
 
     /// The fragment of a sample, with a `prft` box before the first video frame of a group.
     pub fn fragment(&mut self, sample: &Sample) -> Bytes {
-        let mut sample = sample.clone();
+        if sample.kind == Kind::Audio {
+            return self.audio_fragment(std::slice::from_ref(sample));
+        }
         let mut out = BytesMut::with_capacity(sample.data.len() + 256);
-        let end = match sample.kind {
-            Kind::Video => {
-                let last = self.last_video.replace(sample.timestamp);
-                let interval = last.map_or(0, |last| sample.timestamp.saturating_sub(last));
-                if !self.is_screen && (1..=STOPPED_AFTER).contains(&interval) {
-                    self.video_duration = interval;
-                }
-                if let Some(start) = &sample.group_start {
-                    put_producer_time(&mut out, start, &sample);
-                }
-                sample.timestamp + self.video_duration
-            }
-            Kind::Audio => self.align_audio(&mut sample),
-        };
+        if let Some(start) = &sample.group_start {
+            put_producer_time(&mut out, start, sample);
+        }
+        let mut sample = sample.clone();
+        let end = self.align_video(&mut sample);
         self.sequence = self.sequence.wrapping_add(1);
         let run = TrackRun {
             kind: sample.kind,
@@ -85,17 +88,46 @@ impl LiveMuxer {
 
     /// One fragment of consecutive audio samples, which saves some 100 bytes for each.
     pub fn audio_fragment(&mut self, samples: &[Sample]) -> Bytes {
-        let (mut samples, mut end) = (samples.to_vec(), 0);
-        for sample in &mut samples {
-            end = self.align_audio(sample);
+        let (mut filled, mut end) = (Vec::with_capacity(samples.len()), 0);
+        for sample in samples {
+            let from = self.format.audio_samples_to_micros(self.audio_end);
+            let silence = self
+                .silence
+                .as_ref()
+                .filter(|_| from > 0 && sample.timestamp <= from + LONGEST_GAP);
+            let gap = silence.map(|silence| silence.in_gap(from, sample.timestamp));
+            for mut sample in gap.into_iter().flatten().chain([sample.clone()]) {
+                end = self.align_audio(&mut sample);
+                filled.push(sample);
+            }
         }
         self.sequence = self.sequence.wrapping_add(1);
         let run = TrackRun {
             kind: Kind::Audio,
-            samples: &samples,
+            samples: &filled,
             end,
         };
         fragment(&self.format, self.sequence, &[run])
+    }
+
+    /// Moves a video frame that follows a gap to the gap's beginning. Returns its end in µs.
+    fn align_video(&mut self, sample: &mut Sample) -> u64 {
+        let (timestamp, expected) = (sample.timestamp, self.video_duration);
+        let last = self.last_video.replace(timestamp);
+        let interval = last.map_or(0, |last| timestamp.saturating_sub(last));
+        self.is_reordered |= sample.composition != 0;
+        if (expected + expected / 2 + 1..=LONGEST_GAP).contains(&interval) {
+            let gap = interval - expected;
+            sample.timestamp -= gap;
+            // Their order of presentation must stay.
+            if self.is_reordered {
+                sample.composition += gap as i64;
+            }
+        }
+        if !self.is_screen && (1..=STOPPED_AFTER).contains(&interval) {
+            self.video_duration = interval.min(2 * expected.max(DEFAULT_VIDEO_DURATION));
+        }
+        timestamp + self.video_duration
     }
 
     /// Moves an audio frame to a whole audio sample, as a timeline offset may leave it between two. Returns its end in µs.
@@ -130,4 +162,56 @@ fn put_producer_time(out: &mut BytesMut, start: &GroupStart, sample: &Sample) {
         out.put_u64(seconds << 32 | fraction);
         out.put_u64(media_time);
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{
+        TrackEvent, VideoSource,
+        fmp4::runs,
+        irregular::{Sent, assert_continuous, phase, publish, spans},
+        testing,
+    };
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn an_irregular_source_has_no_gap_and_stays_in_sync(is_screen: bool, phases in prop::collection::vec(phase(), 1..7)) {
+            let source = if is_screen { VideoSource::Screen } else { VideoSource::Camera };
+            let mut catalog = Catalog { is_screen, ..testing::catalog() };
+            catalog.set_config(Kind::Audio, &Bytes::from_static(&[0x11, 0x90]));
+            let (mut muxer, mut last) = (LiveMuxer::new(&catalog), [None, None]);
+            for (_, sent) in publish(source, &phases) {
+                let Sent::Track(kind, TrackEvent::Sample { sample, .. }) = sent else { continue };
+                let mut written = spans(&muxer.fragment(&sample))[kind as usize].clone();
+                let own = written.last().unwrap().clone();
+                // Audio is rounded to its samples.
+                prop_assert!(own.contains(&(sample.timestamp + 50)), "{:?} {}", own, sample.timestamp);
+                if let Some((timestamp, before)) = last[kind as usize].replace((sample.timestamp, own))
+                    && sample.timestamp <= timestamp + LONGEST_GAP
+                {
+                    written.insert(0, before);
+                }
+                assert_continuous(&written);
+            }
+        }
+    }
+
+    #[test]
+    fn reordered_frames_keep_their_presentation_times_after_a_gap() {
+        let mut muxer = LiveMuxer::new(&testing::catalog());
+        let times = [(0, 80), (40, 240), (200, 0)].map(|(ms, composition_ms)| {
+            let sample = Sample {
+                composition: 1_000 * composition_ms,
+                ..testing::sample(Kind::Video, ms, false)
+            };
+            let run = runs(&muxer.fragment(&sample)).unwrap().remove(0);
+            [run.time, run.time + run.samples[0].composition as u64].map(|micros| micros / 1_000)
+        });
+        assert_eq!(times, [[0, 80], [40, 280], [80, 200]]);
+    }
 }

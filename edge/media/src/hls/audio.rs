@@ -50,6 +50,8 @@ pub(super) struct SegmentAudio {
     filled_until: u64,
     /// The last sample is silence.
     silent: bool,
+    /// The publisher's audio has begun. What seems to be missing before may be in the previous segment.
+    has_begun: bool,
 }
 
 impl SegmentAudio {
@@ -65,6 +67,7 @@ impl SegmentAudio {
             decodable: true,
             filled_until: start,
             silent: false,
+            has_begun: false,
         }
     }
 
@@ -80,7 +83,14 @@ impl SegmentAudio {
             let late =
                 self.silent && sample.timestamp + self.frame_duration / 2 < self.filled_until;
             if self.decodable && !late {
-                self.fill_until(sample.timestamp, MAX_AUDIO_GAP, &mut filled);
+                match &self.silence {
+                    // At a gap, Media Source Extensions discard video until the next key frame.
+                    Some(silence) if self.has_begun && !self.silent => {
+                        filled.extend(silence.in_gap(self.filled_until, sample.timestamp))
+                    }
+                    _ => self.fill_until(sample.timestamp, MAX_AUDIO_GAP, &mut filled),
+                }
+                self.has_begun = true;
                 self.filled_until = sample.timestamp + self.frame_duration;
                 self.silent = false;
                 filled.push(sample);

@@ -112,9 +112,7 @@ impl Muxing {
                     self.mux(now, black);
                 }
                 self.repeat_black(now, sample.timestamp);
-                let gap = self.gap_filler.silence_before(&sample);
                 if self.gap_filler.accepts_audio(&sample) {
-                    gap.into_iter().for_each(|silence| self.mux(now, silence));
                     self.mux(now, sample);
                 } else {
                     dropped("late", 1);
