@@ -139,6 +139,8 @@ impl Listener {
             };
             // Without it the connection still works.
             let _ = SockRef::from(&tcp).set_tcp_notsent_lowat(MAX_UNSENT);
+            // CUBIC carries little on a link with packet loss. Not every kernel has or allows BBR.
+            let _ = SockRef::from(&tcp).set_tcp_congestion(b"bbr");
             // Nagle's algorithm would delay frames.
             if tcp.set_nodelay(true).is_ok() {
                 return Some(Accepted {

@@ -232,8 +232,9 @@ impl<'i, 'a> Span<'i, 'a> {
                 gap_ms(worst),
             ) {
                 (_, gap_ms) if gap_ms / 2 < worst.stalled_ms => {
+let advice = match worst.protocol.starts_with("rtmp") { true => "; WHIP copes better with packet loss than RTMP", false => "" };
                     format!(
-                        "too little arrived at {edge} from the publisher, {who} (uplink or encoder)"
+                        "too little arrived at {edge} from the publisher, {who} (uplink or encoder{advice})"
                     )
                 }
                 (true, _) => {
