@@ -1,16 +1,12 @@
 // A MediaSource in a video element, kept near the live edge.
 
 import type { MediaInfo, Stamp } from "./feed.js";
+import { LiveLag, TARGET } from "./live-lag.js";
 import { join } from "./mp4.js";
 import { continuation, isPlaying, type Playback } from "./playback.js";
 import { StallDetector } from "./recovery.js";
 
-/** The distance from the newest media at which playback starts and is kept, in seconds. */
-const TARGET = 0.2;
-/** Above this lag playback speeds up slightly; above MAX_LAG it skips ahead. In seconds. */
-const SPEED_UP_LAG = 0.4;
-const MAX_LAG = 1.5;
-/** Added to all three on a narrow link, where bandwidth probes and packet loss delay media. */
+/** Added to the lag on a narrow link, where bandwidth probes and packet loss delay media. In seconds. */
 const NARROW_MARGIN = 0.8;
 /** A rendition continues the one that it replaces if that is at most this far behind, in seconds. */
 const MAX_INHERITED_LAG = 3;
@@ -30,13 +26,14 @@ export class Timeline implements Playback {
   private readonly url = URL.createObjectURL(this.source);
   private readonly listening = new AbortController();
   private readonly stall = new StallDetector();
+  private readonly lag = new LiveLag(performance.now() / 1_000);
   private buffer: SourceBuffer | null = null;
   private queue: Uint8Array[];
   private queued = 0;
   private stamps: Stamp[] = [];
   private hasNewMedia = false;
   private hasEnded = false;
-  /** Added to MAX_LAG, until playback has caught up with the lag of the replaced rendition. */
+  /** Added to the largest lag, until playback has caught up with the lag of the replaced rendition. */
   private inheritedLag = 0;
 
   /**
@@ -56,6 +53,7 @@ export class Timeline implements Playback {
       this.pump();
     }), { once: true, signal });
     video.addEventListener("error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
+    video.addEventListener("waiting", () => { if (!video.seeking) this.lag.stalled(performance.now() / 1_000); }, { signal });
     video.src = this.url;
   }
 
@@ -165,10 +163,11 @@ export class Timeline implements Playback {
     this.replaced = undefined;
     const end = buffered.end(last) - (this.isNarrow ? NARROW_MARGIN : 0);
     const lag = end - this.video.currentTime;
-    if (this.video.currentTime < buffered.start(last) || lag > MAX_LAG + this.inheritedLag) {
+    if (this.video.currentTime < buffered.start(last) || lag > this.lag.maxLag + this.inheritedLag) {
       this.video.currentTime = Math.max(buffered.start(last), end - TARGET);
     }
-    if (lag < SPEED_UP_LAG && this.video.currentTime > buffered.start(last) + MAX_INHERITED_LAG) this.inheritedLag = 0;
-    this.video.playbackRate = lag > SPEED_UP_LAG ? 1.08 : 1;
+    if (lag < 2 * TARGET && this.video.currentTime > buffered.start(last) + MAX_INHERITED_LAG) this.inheritedLag = 0;
+    const rate = this.lag.rate(performance.now() / 1_000, end - this.video.currentTime);
+    if (this.video.playbackRate !== rate) this.video.playbackRate = rate;
   }
 }

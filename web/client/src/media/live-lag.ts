@@ -1,0 +1,41 @@
+// How far behind the newest media live MP4 plays: as little as the network's jitter allows. Pure: time is an argument. All in seconds.
+//
+// A stall leaves as much buffer as would have avoided it. Playback gives up only buffer that has not been needed for a while.
+
+/** The lag at which playback starts, and the buffer that it tries to keep when media is latest. */
+export const TARGET = 0.2;
+/** A smaller surplus is not worth a change of speed, which some browsers make audible. */
+const TOLERANCE = 0.1;
+const FAST = 1.08;
+/** How long the buffer is observed before playback speeds up: at first, usually, and after a stall. */
+const WINDOW = { first: 1, usual: 5, stalled: 30 };
+/** Above this lag playback skips ahead. That loses speech, so it allows more after a stall. */
+const MAX_LAG = { usual: 1.5, stalled: 4 };
+/** Stalls within this time are part of the start. */
+const STARTING = 3;
+
+export class LiveLag {
+  maxLag = MAX_LAG.usual;
+  private least = Infinity;
+  private observedUntil: number;
+  private isFast = false;
+
+  constructor(private readonly began: number) { this.observedUntil = began + WINDOW.first; }
+
+  stalled(now: number): void {
+    if (now < this.began + STARTING) return;
+    [this.maxLag, this.isFast] = [MAX_LAG.stalled, false];
+    this.observedUntil = now + WINDOW.stalled;
+  }
+
+  /** Takes the present lag, and returns the playback rate. */
+  rate(now: number, lag: number): number {
+    this.least = Math.min(this.least, lag);
+    if (now >= this.observedUntil) {
+      this.isFast ||= this.least > TARGET + TOLERANCE;
+      [this.least, this.observedUntil] = [Infinity, now + WINDOW.usual];
+    }
+    if (this.isFast && lag <= TARGET) [this.maxLag, this.isFast] = [MAX_LAG.usual, false];
+    return this.isFast ? FAST : 1;
+  }
+}
