@@ -29,3 +29,10 @@ test("students in a room with P2P delivery watch by HLS, however few they are", 
   assert.equal(choose({ hasP2p: true }), "hls");
   assert.equal(choose({ hasP2p: true, isTeacher: true }), "mp4");
 });
+
+test("a class that is not large watches over WebRTC if its edge prefers that", () => {
+  let transport = "mp4";
+  const sizes = [0, LARGE_CLASS - 1, LARGE_CLASS, 0, SMALL_CLASS - 1];
+  assert.deepEqual(sizes.map((members) => transport = choose({ members, prefersWebrtc: true }, transport)), ["webrtc", "webrtc", "hls", "hls", "webrtc"]);
+  assert.equal(choose({ prefersWebrtc: true, via: "mp4" }), "mp4");
+});

@@ -44,6 +44,8 @@ pub(super) struct RoomInfo {
     cdn: bool,
     /// Whether viewers may share HLS segments.
     p2p: bool,
+    /// Whether an audience that joins now should use WebRTC. False if this edge has none, or no CPU time for it.
+    prefers_webrtc: bool,
 }
 
 /// A published stream.
@@ -141,6 +143,7 @@ impl RoomInfo {
             recording_interrupted: (state.control.as_ref())
                 .is_some_and(|control| control.is_recording_interrupted),
             p2p: super::p2p::is_enabled(state),
+            prefers_webrtc: shared.webrtc.is_some() && shared.streams.affords_webrtc(),
         }
     }
 }

@@ -19,6 +19,8 @@ pub struct Limits {
     /// Streams published here whose audio is transcoded at once. Viewers of further streams that need the other
     /// codec are rejected.
     pub transcodes: usize,
+    /// The CPU use from which new viewers of the classroom page get live MP4 instead of WebRTC.
+    pub webrtc_audience_cpu_percent: u32,
     /// The buffer that the viewers of a stream share, for each format in use.
     pub ring: ring::Limits,
     /// A frame older than this is dropped by the backbone instead of delivered.
@@ -57,6 +59,7 @@ impl Default for Limits {
             // About half of the machine: Opus to AAC takes 3 to 4 % of a core.
             // limit: transcoded streams | node: share | Viewers that need the other audio codec are refused (`limits.transcodes`)
             transcodes: 16 * available_parallelism().map_or(1, NonZero::get),
+            webrtc_audience_cpu_percent: 50,
             ring: ring::Limits::default(),
             // In a lecture a late frame is better than none, until the next group is of more use.
             budget: Duration::from_secs(4),

@@ -50,6 +50,11 @@ impl Streams {
         Ok(())
     }
 
+    /// Whether there is CPU time to serve an audience over WebRTC.
+    pub fn affords_webrtc(&self) -> bool {
+        self.node.cpu_percent() < self.limits.webrtc_audience_cpu_percent && !self.is_overloaded()
+    }
+
     pub(crate) fn is_overloaded(&self) -> bool {
         self.gate.lock().headroom() != Headroom::Unlimited
     }

@@ -301,6 +301,11 @@ impl Handle {
         }
     }
 
+    /// What [`Handle::set_cpu_percent`] has set; 0 before.
+    pub fn cpu_percent(&self) -> u32 {
+        self.shared.cpu_percent.lock().unwrap_or(0)
+    }
+
     /// How long packets wait on their way to this node's connections: the median of their round trips above the
     /// shortest one. Acknowledgements wait in the same socket as media.
     pub fn packet_delay(&self) -> Duration {

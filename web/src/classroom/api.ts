@@ -25,6 +25,7 @@ export interface RoomInfo {
   /** Newcomers get HLS from the room's CDN. Older edges do not say. */
   cdn?: boolean;
   p2p?: boolean;
+  prefers_webrtc?: boolean;
 }
 export interface NodeInfo { id: string; role: string; region: string; lat: number; lon: number; up: boolean }
 export interface LinkInfo { from: string; to: string; up: boolean; rtt_ms: number | null }

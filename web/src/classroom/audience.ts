@@ -4,7 +4,7 @@ import type { Transport } from "../../client/src/index";
 
 /** From this many members on a class watches by low-latency HLS: files that caches can carry, a second and a half later. */
 export const LARGE_CLASS = 200;
-/** It goes back to live MP4 only below this many, since each change repeats or skips a moment. */
+/** It leaves HLS only below this many, since each change repeats or skips a moment. */
 export const SMALL_CLASS = 100;
 
 export interface Seat {
@@ -18,11 +18,14 @@ export interface Seat {
   cdn?: boolean;
   /** Peers share only HLS segments. */
   hasP2p: boolean;
+  /** The edge had CPU time for WebRTC when this user came. */
+  prefersWebrtc?: boolean;
 }
 
-export function audienceTransport({ via, members, isTeacher, cdn, hasP2p }: Seat, before: Transport): Transport {
+export function audienceTransport({ via, members, isTeacher, cdn, hasP2p, prefersWebrtc }: Seat, before: Transport): Transport {
   if (via === "hls" || via === "mp4" || via === "webrtc") return via;
   if (isTeacher) return "mp4";
   if (cdn || hasP2p || members >= LARGE_CLASS) return "hls";
-  return members > 0 && members < SMALL_CLASS ? "mp4" : before;
+  if (before === "hls" && (members === 0 || members >= SMALL_CLASS)) return "hls";
+  return prefersWebrtc ? "webrtc" : "mp4";
 }

@@ -12,7 +12,7 @@ import * as tokens from "../shared/token";
 import { addressOf } from "./address";
 import * as api from "./api";
 import { canShare } from "../../client/src/media/p2p";
-import { audienceTransport } from "./audience";
+import { audienceTransport, LARGE_CLASS } from "./audience";
 import { keepAwake } from "./awake";
 import { streamIn } from "./breakout";
 import { Connection } from "./connection";
@@ -56,6 +56,8 @@ let room: api.RoomInfo | null = null;
 let audience: Transport = "mp4";
 /** Whether the room sent newcomers to its CDN when this page first saw it, and has done so since. */
 let cdn = false;
+/** What the edge in use said first. Viewers that followed its load would all switch at once, and back. */
+let prefersWebrtc = false;
 
 const stage = new Stage({
   first: (event) => receive(event),
@@ -177,6 +179,8 @@ function follow(): void {
     selector.succeeded();
     if (room?.recording !== update.recording || room?.recording_interrupted !== update.recording_interrupted) lesson.update();
     cdn = (room?.room !== update.room || cdn) && update.cdn === true;
+    // The controller's page shows the age of frames, which WebRTC does not carry.
+    if (room?.room !== update.room || room.edge !== update.edge) prefersWebrtc = update.prefers_webrtc === true && !onController;
     room = update;
     show();
   }, tryNextEdge = () => {
@@ -224,7 +228,9 @@ function show(): void {
   byId("connection").hidden = !showsNetwork();
   const order = urls();
   stage.hasP2p = known?.p2p === true && canShare();
-  audience = audienceTransport({ via, members: count, isTeacher: lesson.isTeacher, cdn, hasP2p: stage.hasP2p }, audience);
+  // The edge's own members are known sooner, and may show that the class is large.
+  const members = known && known.members >= LARGE_CLASS ? known.members : count;
+  audience = audienceTransport({ via, members, isTeacher: lesson.isTeacher, cdn, hasP2p: stage.hasP2p, prefersWebrtc }, audience);
   const needsMp4 = ({ kind, codec, b_frames }: api.TrackInfo) => kind === "video" && (b_frames || !/^(avc1|vp08)/.test(codec));
   const isTranscoded = ({ renditions }: api.StreamInfo) => renditions?.some(({ name }) => name === "h264");
   const notForWebrtc = known?.streams.filter((it) => it.tracks.some(needsMp4) && !isTranscoded(it)).map(({ stream }) => stream) ?? [];
@@ -263,7 +269,8 @@ function withMedia(tile: Tile): StageTile {
 
 /** A speaker who cannot watch over WebRTC answers late. The teacher is told too: the cause may be her encoder. */
 function showFallback(speakers: string[]): void {
-  const { fallback } = stage;
+  const needsWebrtc = via === "webrtc" || studio.isLive || Boolean(lesson.group) || speakers.some((member) => lesson.names.includes(member));
+  const fallback = needsWebrtc ? stage.fallback : undefined;
   lesson.report({ fallback: speakers.includes(lesson.me) ? fallback : undefined });
   const other = lesson.isTeacher ? speakers.find((member) => member !== lesson.me && lesson.roster.get(member)?.fallback) : undefined;
   const theirs = other === undefined ? "" : t("delayedFor", lesson.nameOf(other), fallbackReason(lesson.roster.get(other)?.fallback ?? ""));

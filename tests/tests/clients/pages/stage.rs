@@ -23,7 +23,7 @@ const PHONE: [u32; 2] = [360, 740];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_student_is_called_on_stage_and_leaves_it_without_a_reload() {
-    on_stage_and_back("", "MP4").await;
+    on_stage_and_back("", "WebRTC").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
