@@ -8,6 +8,7 @@ import { feature } from "topojson-client";
 import { createHash } from "node:crypto";
 import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
+import { ifSupported, TARGET } from "./browsers.mjs";
 import { p2pScript } from "./p2p-script.mjs";
 import { pdfScript } from "./pdf-script.mjs";
 
@@ -40,21 +41,24 @@ async function hlsScript() {
 async function page(folder, file, define = {}) {
   const bundled = async (entry, options) => {
     const entryPoints = [new URL(`src/${folder}/${entry}`, here).pathname];
-    return (await build({ entryPoints, minify: true, write: false, ...options })).outputFiles[0].text.trim();
+    return (await build({ entryPoints, target: TARGET, minify: true, write: false, ...options })).outputFiles[0].text.trim();
   };
   const code = (await bundled("main.ts", {
     bundle: true,
     format: "iife",
-    target: "es2022",
     charset: "utf8",
     legalComments: "none",
     define: { LAND_PATH: JSON.stringify(land()), ...define },
   })).replaceAll("</script", "<\\/script");
   const style = await bundled("style.css");
-  const text = (await readFile(new URL(`src/${folder}/index.html`, here), "utf8"))
-    .replace("/*CODE-HASH*/", () => hashOf(code))
+  const html = await readFile(new URL(`src/${folder}/index.html`, here), "utf8");
+  const tooOld = await readFile(new URL("src/shared/too-old.html", here), "utf8");
+  const script = html.includes("<!--TOO-OLD-->") ? ifSupported(code) : code;
+  const text = html
+    .replace("<!--TOO-OLD-->", () => tooOld.trim())
+    .replace("/*CODE-HASH*/", () => hashOf(script))
     .replace("/*STYLE*/", () => style)
-    .replace("/*CODE*/", () => code);
+    .replace("/*CODE*/", () => script);
   outputs.set(file, text);
 }
 

@@ -1,6 +1,7 @@
 // Bundles src/p2p and p2p-media-loader into one script, with the licences of the packages in it.
 import { build } from "esbuild";
 import { readdir, readFile } from "node:fs/promises";
+import { TARGET } from "./browsers.mjs";
 
 const here = new URL(".", import.meta.url);
 
@@ -16,12 +17,20 @@ const withoutPublicServers = {
   }),
 };
 
+/** simple-peer names each peer with `Uint8Array.toHex`, which Chromium lacks before version 140. */
+const withoutToHex = {
+  name: "without-to-hex",
+  setup: ({ onLoad }) => onLoad({ filter: /uint8-util\/dist\/src\/browser\.js$/ }, async ({ path }) => ({
+    contents: (await readFile(path, "utf8")).replace("data.toHex()", 'Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join("")'),
+  })),
+};
+
 export async function p2pScript() {
   const { outputFiles: [{ text }], metafile } = await build({
     absWorkingDir: here.pathname, entryPoints: ["src/p2p/main.ts"], outfile: "p2p.js", write: false, metafile: true,
-    bundle: true, minify: true, format: "iife", target: "es2022", legalComments: "none",
+    bundle: true, minify: true, format: "iife", target: TARGET, legalComments: "none",
     alias: { "bittorrent-tracker": "./src/p2p/tracker-client.ts" },
-    plugins: [withoutPublicServers],
+    plugins: [withoutPublicServers, withoutToHex],
   });
   if (PUBLIC_SERVER.test(text)) throw new Error("p2p.js names a public tracker or STUN server");
   const files = Object.entries(metafile.outputs["p2p.js"].inputs).filter(([, it]) => it.bytesInOutput > 0);

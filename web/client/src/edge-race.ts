@@ -1,6 +1,7 @@
 // Finds a user's edges from the URL of any edge: that names the best three, and the first of them to respond wins.
 // An edge in the user's own network wins if it responds in time.
 
+import { timeoutSignal } from "./abort.js";
 import { LongspanError } from "./error.js";
 import { refusal, type Fetch } from "./media/signalling.js";
 import { REQUEST_ROUND_TRIPS, rtt } from "./rtt.js";
@@ -28,7 +29,7 @@ export async function findEdges(options: FindEdgesOptions): Promise<string[]> {
   const timeoutMs = () => options.timeoutMs ?? rtt.limit(TIMEOUT_MS, REQUEST_ROUND_TRIPS);
   const url = options.url.replace(/^ws/, "http").replace(/\/$/, "");
   const token = typeof options.token === "function" ? await options.token() : options.token;
-  const listed = await list(fetch, url, options.room, token, AbortSignal.timeout(timeoutMs())).catch((error: Error) => {
+  const listed = await list(fetch, url, options.room, token, timeoutSignal(timeoutMs())).catch((error: Error) => {
     throw error instanceof LongspanError ? error : new LongspanError("no_answer", `no list of edges from ${url} (${error.message})`);
   });
   const local = listed.filter(({ local }) => local).map(({ http }) => http);

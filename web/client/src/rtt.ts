@@ -1,5 +1,7 @@
 // Estimates the round-trip time (RTT) to the edges, and scales time limits with it. Pure: durations are arguments, in ms.
 
+import { timeoutSignal } from "./abort.js";
+
 /** The highest estimate. Longer waits come from a failure or a suspended device, not from distance. */
 export const MAX_RTT_MS = 2_000;
 /** The weights of a sample. The estimate rises faster than it falls, because a limit that is too short does more harm. */
@@ -42,4 +44,4 @@ export const REQUEST_ROUND_TRIPS = 4;
 export const rtt = new Rtt();
 
 /** Aborts an HTTP request that would take up to `baseMs` next to the edge. */
-export const requestTimeout = (baseMs: number) => AbortSignal.timeout(rtt.limit(baseMs, REQUEST_ROUND_TRIPS));
+export const requestTimeout = (baseMs: number) => timeoutSignal(rtt.limit(baseMs, REQUEST_ROUND_TRIPS));

@@ -1,5 +1,6 @@
 // Tries each transport to an edge, and measures the bandwidth.
 
+import { timeoutSignal } from "../../client/src/abort";
 import { iceServersOf, rtcConfiguration } from "../../client/src/media/ice";
 import { end, offer, type Refusal, refusal } from "../../client/src/media/signalling";
 import type { Result } from "./verdict";
@@ -45,7 +46,7 @@ export class Network {
     const connection = new RTCPeerConnection(rtcConfiguration());
     connection.addTransceiver("audio", { direction: "recvonly" });
     const local = await connection.createOffer();
-    const session = await offer(fetch, this.url("webrtc"), local.sdp ?? "", undefined, AbortSignal.timeout(CONNECT_MS));
+    const session = await offer(fetch, this.url("webrtc"), local.sdp ?? "", undefined, timeoutSignal(CONNECT_MS));
     try {
       if (!("sdp" in session)) return session.code === "webrtc_off" ? "notOffered" : this.refused(session);
       const relays = iceServersOf(session.links).filter(({ credential }) => credential);
@@ -67,7 +68,7 @@ export class Network {
 
   /** Whether a response arrives as it is sent, and the download rate. */
   async download(): Promise<{ streaming: Result; down: Result }> {
-    const response = await fetch(this.url("download"), { signal: AbortSignal.timeout(CONNECT_MS + MEASURE_MS) }).catch(() => null);
+    const response = await fetch(this.url("download"), { signal: timeoutSignal(CONNECT_MS + MEASURE_MS) }).catch(() => null);
     if (!response?.ok || !response.body) {
       const failure = response ? this.refused(await refusal(response)) : "blocked";
       return { streaming: failure, down: failure };
@@ -104,7 +105,7 @@ export class Network {
   private async post(bytes: number): Promise<Result> {
     const body = Uint8Array.from({ length: bytes }, () => 256 * Math.random());
     const [headers, started] = [{ "content-type": "application/octet-stream" }, performance.now()];
-    const response = await fetch(this.url("upload"), { method: "POST", headers, body, signal: AbortSignal.timeout(CONNECT_MS) }).catch(() => null);
+    const response = await fetch(this.url("upload"), { method: "POST", headers, body, signal: timeoutSignal(CONNECT_MS) }).catch(() => null);
     if (!response) return "blocked";
     return response.ok ? performance.now() - started : this.refused(await refusal(response));
   }

@@ -16,7 +16,7 @@ export class BoardTools {
     const buttons = new Map<HTMLElement, () => boolean>();
     const add = (button: HTMLElement, choose: () => void, isChosen: () => boolean) => {
       buttons.set(button, isChosen);
-      button.role = "radio";
+      button.setAttribute("role", "radio");
       button.ariaChecked = String(isChosen());
       button.addEventListener("click", () => {
         choose();

@@ -163,7 +163,7 @@ export class Board {
   /** Reverts the newest edit of this page. Without one, as after a reload, it removes the newest stroke. */
   private undo(): void {
     const { sheet: page, lesson } = this;
-    const edit = this.edits.filter((it) => it.sheet === page && it.added.length + it.removed.size > 0).at(-1);
+    const edit = this.edits.filter((it) => it.sheet === page && it.added.length + it.removed.size > 0).slice(-1)[0];
     if (edit) this.edits.splice(this.edits.indexOf(edit), 1);
     for (const id of edit?.added ?? schema.strokesOf(lesson.state, page).slice(-1).map((it) => it.id)) void lesson.publish(schema.stroke(page, id, null));
     for (const [id, stroke] of edit?.removed ?? []) void lesson.publish(schema.stroke(page, id, stroke));

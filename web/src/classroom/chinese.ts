@@ -87,6 +87,7 @@ export const chinese: Record<Key, string> = {
   deleteDeck: "删除“{0}”？", deleteDeckHint: "已展示的页面会保留在回放中。", deckAdded: "已添加“{0}”。",
   rendering: "正在处理第 {0} 页…", uploading: "正在上传：{0}%", slideFailed: "课件无法加载，正在重试…",
   "slides.tooLarge": "{0} 过大，上限为 {1} MB。", "slides.tooMany": "{0} 页数过多，上限为 {1} 页。",
+  "slides.oldBrowser": "浏览器版本过低，无法读取 {0}。请升级浏览器，或将页面另存为图片后再添加。",
   "slides.encrypted": "{0} 有密码保护，请另存为无密码的副本后再添加。", "slides.damaged": "{0} 已损坏，或不是 PDF 文件。",
   "slides.unsupported": "{0} 不是 PDF 文件或 PNG、JPEG、WebP 图片，请另存为 PDF 后再添加。",
   captions: "字幕", captionsIn: "字幕：{0}", captionsOff: "关闭", typeCaptions: "输入字幕", captionHint: "按回车键结束一条字幕",

@@ -6,13 +6,14 @@ import { updateKeyed } from "../shared/keyed";
 import { offer } from "./choice-dialog";
 import type { LessonContext } from "./context";
 import { addDeck, type Deck, deleteDeck, listDecks } from "./decks";
+import { dialogById } from "./dialog";
 import { FileProblem, renderSlides } from "./render-slides";
 import { t } from "./text";
 
 const MAX_TITLE = 200;
 
 export class DeckDialog {
-  private readonly dialog = byId<HTMLDialogElement>("decks");
+  private readonly dialog = dialogById("decks");
   private readonly input = byId<HTMLInputElement>("deck-files");
   private readonly progress = byId("deck-progress");
   private readonly problem = byId("deck-problem");

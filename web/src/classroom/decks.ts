@@ -1,5 +1,6 @@
 // A room's slides at an edge.
 
+import { throwIfAborted } from "../../client/src/abort";
 import { after } from "../../client/src/timers";
 import { withToken } from "./api";
 
@@ -44,7 +45,7 @@ export async function getSlide(edge: string, room: string, slide: string, cancel
     if (isWhole || piece.size !== PIECE) return new Blob(pieces);
     // A piece takes longer when the link has a queue.
     if (pace() === "pauses") await new Promise<void>((resolve) => after(Math.min(2 * (performance.now() - began), MAX_PAUSE_MS), resolve));
-    cancelled.throwIfAborted();
+    throwIfAborted(cancelled);
   }
 }
 

@@ -4,6 +4,7 @@ import type { DeviceState } from "../../client/src/classroom";
 import { CAMERA, type LongspanError, openAvailableMedia } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import { deviceProblems } from "./context";
+import { dialogById } from "./dialog";
 import { Meter } from "./meter";
 import { t } from "./text";
 
@@ -21,7 +22,7 @@ export const tracksOf = (media: MediaStream | null, device: Device) => (device =
 export function stop(media: MediaStream | null): void { for (const track of media?.getTracks() ?? []) track.stop(); }
 
 export class DeviceDialog {
-  private readonly dialog = byId<HTMLDialogElement>("studio");
+  private readonly dialog = dialogById("studio");
   private readonly preview = byId<HTMLVideoElement>("preview");
   private readonly problem = byId("studio-problem");
   private readonly selects = { camera: byId<HTMLSelectElement>("cameras"), microphone: byId<HTMLSelectElement>("mics") };
@@ -73,7 +74,7 @@ export class DeviceDialog {
     this.isModal = takesFocus;
     const answer = new Promise<Opened | null>((resolve) => { this.answer = resolve; });
     // Browsers older than the element's methods show it in the page.
-    if (takesFocus && this.dialog.showModal) this.dialog.showModal();
+    if (takesFocus) this.dialog.showModal();
     else this.dialog.setAttribute("open", "");
     this.meter = new Meter((level) => { byId<HTMLMeterElement>("level").value = level; });
     void (sent && !sent.problems.microphone ? this.show(sent) : this.acquire());
@@ -144,8 +145,7 @@ export class DeviceDialog {
     this.meter?.close();
     this.meter = null;
     this.release(opened?.media ?? null);
-    if (this.dialog.close) this.dialog.close();
-    else this.dialog.removeAttribute("open");
+    this.dialog.close();
     this.answer?.(opened);
     this.answer = null;
   }

@@ -9,6 +9,7 @@ import { userToken, withToken } from "./api";
 import { isOfGroup } from "./breakout";
 import { clock } from "./clock";
 import type { LessonContext } from "./context";
+import { dialogById } from "./dialog";
 import { type FileLink, showFiles } from "./files-dialog";
 import { isRoomAdmin } from "./role";
 import { t } from "./text";
@@ -16,7 +17,7 @@ import { t } from "./text";
 const POLL_MS = 2_000;
 
 export class Downloads {
-  private readonly dialog = byId<HTMLDialogElement>("files");
+  private readonly dialog = dialogById("files");
   private readonly row = byId("export");
   private cancelPoll: Cancel | undefined;
 

@@ -85,6 +85,7 @@ export const english = {
   deleteDeck: "Delete {0}?", deleteDeckHint: "Recordings keep the pages that were shown.", deckAdded: "{0} was added.",
   rendering: "Preparing page {0}…", uploading: "Uploading: {0} %", slideFailed: "The slide cannot be loaded. Retrying…",
   "slides.tooLarge": "{0} is too large. The limit is {1} MB.", "slides.tooMany": "{0} has too many pages. The limit is {1}.",
+  "slides.oldBrowser": "This browser is too old to read {0}. Update it, or add the pages as images.",
   "slides.encrypted": "{0} is protected by a password. Save a copy without it, and add that.", "slides.damaged": "{0} is damaged, or is not a PDF file.",
   "slides.unsupported": "{0} is not a PDF file or a PNG, JPEG or WebP image. Save it as a PDF file, and add that.",
   captions: "Captions", captionsIn: "CC: {0}", captionsOff: "off", typeCaptions: "Type captions", captionHint: "Enter ends a caption",

@@ -2,6 +2,7 @@
 
 import type { LongspanError } from "../../client/src/index";
 import { byId, h } from "../shared/dom";
+import { dialogById } from "./dialog";
 import { t } from "./text";
 
 export interface FileLink { text: string; detail: string; href: string; isDownload?: boolean }
@@ -23,7 +24,7 @@ export async function showFiles(title: string, links: Promise<FileLink[]>): Prom
   const waiting = h("p", { class: "dim" }, t("loading"));
   byId("files-title").textContent = title;
   byId("files-list").replaceChildren(waiting);
-  byId<HTMLDialogElement>("files").showModal();
+  dialogById("files").showModal();
   waiting.replaceWith(await links.then(
     (it) => (it.length > 0 ? listOf(it) : h("p", {}, t("noRecordings"))),
     (error: LongspanError) => h("p", { class: "problem" }, replayProblem(error))));

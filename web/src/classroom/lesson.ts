@@ -14,6 +14,7 @@ import { type Group, groupsFor } from "./breakout";
 import { Captions } from "./captions";
 import { Chat } from "./chat";
 import { type LessonContext, refusalText, shortName } from "./context";
+import { dialogById } from "./dialog";
 import { Groups } from "./groups";
 import { Moderation } from "./moderation";
 import { OwnStatus } from "./own-status";
@@ -273,7 +274,7 @@ export class Lesson implements LessonContext {
       byId("refusal").textContent = refusal;
       byId("refusal").hidden = refusal === null;
       byId("main").hidden = refusal !== null;
-      if (refusal !== null) byId<HTMLDialogElement>("choice").close();
+      if (refusal !== null) dialogById("choice").close();
       const isAllMuted = schema.muteOf(state)?.all ?? false;
       this.rule.hidden = group !== null || !(schema.isMuted(state, me) || (isTeacher && isAllMuted));
       this.rule.textContent = t(!isAllMuted ? "mutedYou" : isTeacher ? "mutedTeacher" : "muted");

@@ -1,5 +1,6 @@
 // The edge in the user's own network, such as a school's: listed only for its users, and used only if it responds.
 
+import { timeoutSignal } from "../../client/src/abort";
 import { LOCAL_MS } from "../../client/src/edge-race";
 import type { EdgeInfo } from "./api";
 
@@ -36,7 +37,7 @@ export class LocalEdge {
   }
 
   private async get(url: string, timeoutMs: number): Promise<Response> {
-    const response = await this.fetch(url, { signal: AbortSignal.timeout(timeoutMs) });
+    const response = await this.fetch(url, { signal: timeoutSignal(timeoutMs) });
     if (!response.ok) throw new Error(`${url}: status ${response.status}`);
     return response;
   }

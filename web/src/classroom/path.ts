@@ -70,7 +70,7 @@ function runs(hops: string[]): string[] {
   const joined: string[] = [];
   for (const hop of hops) {
     const [from, to] = hop.split(">");
-    const last = joined.at(-1);
+    const last = joined.slice(-1)[0];
     if (last?.endsWith(` → ${from}`)) joined[joined.length - 1] = `${last} → ${to}`;
     else joined.push(`${from} → ${to}`);
   }
@@ -97,5 +97,5 @@ export function reasonOf(change: Change, switches: Switch[]): string | null {
     const after = [[it.from, ...it.after], [it.to, ...it.after.slice(0, -1).reverse(), it.from]].flatMap(pairs);
     return Math.abs(it.at_ms - change.at) < NEAR_MS && (left.some((pair) => before.includes(pair)) || taken.some((pair) => after.includes(pair)));
   };
-  return switches.filter(fits).at(-1)?.reason ?? null;
+  return switches.filter(fits).slice(-1)[0]?.reason ?? null;
 }

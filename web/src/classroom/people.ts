@@ -61,7 +61,7 @@ export class People {
     this.muteAll.textContent = isAllMuted ? t("unmuteAll") : t("muteAll");
     this.muteAll.classList.toggle("on", isAllMuted);
 
-    const newest = hands.at(-1);
+    const newest = hands.slice(-1)[0];
     if (isTeacher && newest && this.announced > 0 && newest.since > this.announced) this.lesson.announce(t("handRaised", this.nameOf(newest.member, newest.hand.name)));
     this.announced = Math.max(this.announced, newest?.since ?? 1);
 

@@ -33,8 +33,10 @@ export async function renderSlides(files: readonly File[], edges: readonly strin
       await add(await drawImage(file));
       continue;
     }
-    const { open } = await loadPdfScript(edges) as { open(data: ArrayBuffer): PDFDocumentLoadingTask };
-    const task = open(await file.arrayBuffer());
+    // pdf.js needs a newer browser than the page: it uses `AbortSignal.any`, and defines nothing if it fails to start.
+    const pdfJs = "any" in AbortSignal && await loadPdfScript(edges) as { open(data: ArrayBuffer): PDFDocumentLoadingTask } | undefined;
+    if (!pdfJs) throw new FileProblem(t("slides.oldBrowser", file.name));
+    const task = pdfJs.open(await file.arrayBuffer());
     try {
       const pdf = await task.promise;
       admit(pdf.numPages);

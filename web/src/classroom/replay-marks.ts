@@ -28,7 +28,7 @@ export class ReplayMarks {
   /** Seeks to the next mark, or to the previous one. */
   jump(replay: Replay, isForward: boolean): void {
     const times = this.marks.map(({ at }) => at);
-    replay.seek((isForward ? times.find((at) => at > replay.time) : times.filter((at) => at < replay.time - GRACE_MS).at(-1) ?? replay.start) ?? replay.time);
+    replay.seek((isForward ? times.find((at) => at > replay.time) : times.filter((at) => at < replay.time - GRACE_MS).slice(-1)[0] ?? replay.start) ?? replay.time);
   }
 
   draw(replay: Replay): void {

@@ -10,7 +10,7 @@ const texts = new Texts<Key>({ en: english, zh: chinese });
 
 /** A text with its {places} filled in. */
 export const t = (key: Key, ...values: (string | number)[]) => texts.fill(key, Object.fromEntries(values.entries()));
-export const hasText = (key: string): key is Key => Object.hasOwn(english, key);
+export const hasText = (key: string): key is Key => Object.keys(english).includes(key);
 
 /** Writes all fixed texts of the page: `data-text`, and attributes as `data-label` and `data-hint`. */
 export function translate(to: Language): void {

@@ -1,5 +1,6 @@
 // Segments from the edge, and the check of those from peers.
 
+import { timeoutSignal } from "../../client/src/abort";
 import type { P2pSource } from "../../client/src/media/p2p";
 
 /** The library gives up on a peer after this long, too. */
@@ -32,7 +33,7 @@ export class Segments {
   }
 
   private async edgeHash(name: string): Promise<string | null> {
-    const { status, body } = await this.source.get(name.replace(/\.m4s$/, ".sha256"), AbortSignal.timeout(HASH_TIMEOUT_MS));
+    const { status, body } = await this.source.get(name.replace(/\.m4s$/, ".sha256"), timeoutSignal(HASH_TIMEOUT_MS));
     return status === 200 ? new TextDecoder().decode(body) : null;
   }
 }

@@ -4,6 +4,7 @@
 // Peers are connected only while both are connected to the tracker.
 
 import Peer from "@thaunknown/simple-peer/lite.js";
+import { listen } from "../../client/src/abort";
 import { canShare, connection, type P2pSource } from "../../client/src/media/p2p";
 import { after, type Cancel } from "../../client/src/timers";
 import { hex } from "./segments";
@@ -49,7 +50,7 @@ export default class TrackerClient {
   }
 
   start(): void {
-    connection()?.addEventListener("change", () => { if (!canShare()) this.reconnect(); }, { signal: this.listening.signal });
+    listen(connection(), "change", () => { if (!canShare()) this.reconnect(); }, { signal: this.listening.signal });
     void this.connect();
   }
 

@@ -1,5 +1,7 @@
 // JSON requests, and events of the operators' API.
 
+import { timeoutSignal } from "../../client/src/abort";
+
 /** A refusal, with its reason in words; status 0: no answer. */
 export class ApiError extends Error {
   /** The URL of the controller that leads, where another one was asked. */
@@ -12,7 +14,7 @@ const TIMEOUT_MS = 10_000;
 export async function request<T>(url: string, token?: string, body?: object): Promise<T> {
   const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
   const response = await fetch(url, {
-    headers, signal: AbortSignal.timeout(TIMEOUT_MS), ...(body && { method: "POST", body: JSON.stringify(body) }),
+    headers, signal: timeoutSignal(TIMEOUT_MS), ...(body && { method: "POST", body: JSON.stringify(body) }),
   }).catch((error: Error) => { throw new ApiError(0, error.message); });
   if (response.ok) return response.json() as Promise<T>;
   const answer = await response.json().catch(() => ({})) as { message?: string; leader?: string };

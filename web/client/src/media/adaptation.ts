@@ -1,5 +1,6 @@
 // Drives `RenditionChoice` for one viewer: runs its probes, and reports its switches.
 
+import { timeoutSignal } from "../abort.js";
 import { Alarm } from "../timers.js";
 import { measureBandwidth } from "./bandwidth.js";
 import { AUDIO_ONLY, layersOf, MAIN, type Rendition, RenditionChoice } from "./rendition-choice.js";
@@ -91,13 +92,13 @@ export class Adaptation {
 
   /** Waits until a transcoded rendition runs, so that its start does not interrupt the audio. */
   private async start(track: string): Promise<boolean> {
-    const response = await fetch(await this.host.renditionUrl(track), { signal: AbortSignal.timeout(START_MS) });
+    const response = await fetch(await this.host.renditionUrl(track), { signal: timeoutSignal(START_MS) });
     await response.body?.cancel();
     return response.ok;
   }
 
   private async layers(): Promise<Rendition[]> {
-    const response = await fetch(await this.host.roomUrl(), { signal: AbortSignal.timeout(REQUEST_MS) });
+    const response = await fetch(await this.host.roomUrl(), { signal: timeoutSignal(REQUEST_MS) });
     const { streams } = await response.json() as { streams: ({ stream: string } & Parameters<typeof layersOf>[0])[] };
     return layersOf(streams.find(({ stream }) => stream === this.host.stream));
   }
@@ -106,7 +107,7 @@ export class Adaptation {
     if (this.stop.signal.aborted) throw new Error("the viewer is closed");
     const url = await this.host.probeUrl(bytes);
     const began = performance.now();
-    const response = await fetch(url, { signal: AbortSignal.timeout(REQUEST_MS) });
+    const response = await fetch(url, { signal: timeoutSignal(REQUEST_MS) });
     await response.arrayBuffer();
     if (response.status === 404 || response.status === 405) {
       this.isSupported = false;

@@ -1,5 +1,6 @@
 // The driver of `Sessions`: WebRTC sessions at edges, and timers. It decides nothing.
 
+import { listen } from "../abort.js";
 import { rtt } from "../rtt.js";
 import { Alarm, type Cancel, every } from "../timers.js";
 import { takesUsers } from "./edge-list.js";
@@ -106,10 +107,10 @@ export class EdgeSessions implements Carrier {
     }, Math.random, rtt);
     const { signal } = this.listening;
     const changed = () => this.handle({ on: "network" });
-    addEventListener("online", changed, { signal });
-    (navigator as { connection?: EventTarget }).connection?.addEventListener("change", changed, { signal });
+    listen(globalThis, "online", changed, { signal });
+    listen((navigator as { connection?: EventTarget }).connection, "change", changed, { signal });
     // The edge ends the sessions of a page that is left at once.
-    addEventListener("pagehide", ({ persisted }) => { if (!persisted) this.close(); }, { signal });
+    listen(globalThis, "pagehide", ({ persisted }: PageTransitionEvent) => { if (!persisted) this.close(); }, { signal });
   }
 
   /** The session in use. */

@@ -1,6 +1,7 @@
 // Fetches a stream's HLS files from the room's CDN if the edge offers one, and from the edges while that fails. Both have
 // the same files under the same names, so the player notices neither a new signed path nor a fallback.
 
+import { timeoutSignal } from "../abort.js";
 import { rtt } from "../rtt.js";
 import { after, type Cancel } from "../timers.js";
 import { type Answer, HlsEdges, read, SEGMENTS_SILENCE_MS, waitsForSegments } from "./hls-edges.js";
@@ -46,7 +47,7 @@ export class HlsCdn extends HlsEdges {
 
   private async renew(): Promise<void> {
     this.renewAt = Infinity;
-    const answer = await super.get("cdn.json", AbortSignal.timeout(SEGMENTS_SILENCE_MS)).catch(() => null);
+    const answer = await super.get("cdn.json", timeoutSignal(SEGMENTS_SILENCE_MS)).catch(() => null);
     const at = performance.now();
     if (!answer || answer.status === 0 || answer.status === 429 || answer.status >= 500) {
       this.renewAt = at + RETRY_MS;

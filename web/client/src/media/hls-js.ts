@@ -2,6 +2,7 @@
 
 import type Hls from "hls.js";
 import type { Fragment, Part } from "hls.js";
+import { listen } from "../abort.js";
 import type { HlsEdges } from "./hls-edges.js";
 import { FOLDER, loaderOf } from "./hls-loader.js";
 import { type CreateP2pPlayer, loadP2p, type P2pOptions } from "./p2p.js";
@@ -34,8 +35,8 @@ export class HlsJsPlayback implements Playback {
     private replaced?: HlsJsPlayback,
   ) {
     const { signal } = this.listening;
-    video.addEventListener("error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
-    video.addEventListener("ended", () => this.fail("the stream ended"), { signal });
+    listen(video, "error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
+    listen(video, "ended", () => this.fail("the stream ended"), { signal });
     // Peers share only the main rendition.
     Promise.all([Promise.resolve().then(load), rendition.track === null ? loadP2p(p2p) : null])
       .then(([library, withPeers]) => { if (!signal.aborted) this.start(library as typeof Hls, edges, withPeers); })

@@ -107,7 +107,7 @@ function hevc(hvcC: Uint8Array): string {
   let compatible = 0;
   for (let bit = 0; bit < 32; bit++) if (hvcC[2 + (bit >> 3)]! & 0x80 >> (bit & 7)) compatible += 2 ** bit;
   const constraints = [...hvcC.subarray(6, 12)];
-  while (constraints.at(-1) === 0) constraints.pop();
+  while (constraints.slice(-1)[0] === 0) constraints.pop();
   const space = ["", "A", "B", "C"][profile >> 6];
   const level = `${profile & 0x20 ? "H" : "L"}${hvcC[12]}`;
   return ["hvc1", `${space}${profile & 0x1f}`, hex(compatible), level, ...constraints.map(hex)].join(".");

@@ -1,5 +1,6 @@
 // What a video element plays, as the screen sees it; and the two that the browser plays by itself: a WebRTC session, and HLS.
 
+import { listen } from "../abort.js";
 import { type Cancel, every } from "../timers.js";
 
 /** Something that plays in a video element. */
@@ -86,8 +87,8 @@ export class HlsPlayback implements Playback {
 
   constructor(private readonly video: HTMLVideoElement, private readonly url: string, failed: (why: string) => void, private readonly isAudioOnly = false) {
     const { signal } = this.listening;
-    video.addEventListener("error", () => failed(video.error?.message || "failed to play the HLS playlist"), { signal });
-    video.addEventListener("ended", () => failed("the stream ended"), { signal });
+    listen(video, "error", () => failed(video.error?.message || "failed to play the HLS playlist"), { signal });
+    listen(video, "ended", () => failed("the stream ended"), { signal });
     video.src = url;
   }
 

@@ -2,6 +2,7 @@
 // prepared on the hidden one, and the last picture stays until the first new one is there. Playback
 // that failed is restarted in the same way.
 
+import { listen } from "../abort.js";
 import { after, type Cancel, every } from "../timers.js";
 import { isPlaying, type Playback } from "./playback.js";
 import { Backoff } from "./recovery.js";
@@ -58,14 +59,14 @@ export class Screen {
     const { signal } = this.listening;
     for (const video of [this.front, this.back]) {
       this.watchFrames(video);
-      video.addEventListener("timeupdate", () => this.played(video), { signal });
+      listen(video, "timeupdate", () => this.played(video), { signal });
     }
     this.stopChecks = every(CHECK_MS, () => {
       this.checkStill();
       this.check();
     });
     // Phones pause hidden videos, and some browsers play nothing before a click.
-    for (const event of ["visibilitychange", "click"]) document.addEventListener(event, () => this.check(), { signal });
+    for (const event of ["visibilitychange", "click"]) listen(document, event, () => this.check(), { signal });
   }
 
   /** Prepares something new, and shows it with its first picture. */
@@ -197,7 +198,7 @@ function videoIn(layer: HTMLElement): HTMLVideoElement {
   const video = document.createElement("video");
   video.muted = video.autoplay = video.playsInline = true;
   video.disableRemotePlayback = true;
-  video.style.cssText = "position:absolute;inset:0;width:100%;height:100%";
+  video.style.cssText = "position:absolute;top:0;left:0;width:100%;height:100%";
   layer.append(video);
   return video;
 }

@@ -1,5 +1,6 @@
 // A MediaSource in a video element, kept near the live edge.
 
+import { listen } from "../abort.js";
 import type { MediaInfo, Stamp } from "./feed.js";
 import { LiveLag, TARGET } from "./live-lag.js";
 import { join } from "./mp4.js";
@@ -46,14 +47,14 @@ export class Timeline implements Playback {
   ) {
     this.queue = [...media.init];
     const { signal } = this.listening;
-    this.source.addEventListener("sourceopen", () => this.attempt(() => {
+    listen(this.source, "sourceopen", () => this.attempt(() => {
       this.buffer = this.source.addSourceBuffer(`video/mp4; codecs="${media.codecs.join(",")}"`);
-      this.buffer.addEventListener("updateend", () => this.pump(), { signal });
-      this.buffer.addEventListener("error", () => this.fail("the browser rejected a media segment"), { signal });
+      listen(this.buffer, "updateend", () => this.pump(), { signal });
+      listen(this.buffer, "error", () => this.fail("the browser rejected a media segment"), { signal });
       this.pump();
     }), { once: true, signal });
-    video.addEventListener("error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
-    video.addEventListener("waiting", () => { if (!video.seeking) this.lag.stalled(performance.now() / 1_000); }, { signal });
+    listen(video, "error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
+    listen(video, "waiting", () => { if (!video.seeking) this.lag.stalled(performance.now() / 1_000); }, { signal });
     video.src = this.url;
   }
 

@@ -1,5 +1,6 @@
 // `watch`: a stream in an element of a page, over WebRTC, live MP4 or HLS.
 
+import { listen, timeoutSignal } from "../abort.js";
 import { rtt } from "../rtt.js";
 import { Adaptation } from "./adaptation.js";
 import { type Carrier, EdgeSessions, type Link, type StreamOptions, type Token } from "./edge-sessions.js";
@@ -142,8 +143,8 @@ export class Viewer extends Emitter<WatchEvent> {
     this.urls = [...options.urls];
     if (getComputedStyle(options.into).position === "static") options.into.style.position = "relative";
     this.resizes.observe(options.into);
-    addEventListener("online", () => this.decide(() => this.choice.forgive(performance.now())), { signal: this.listening.signal });
-    document.addEventListener("visibilitychange", () => this.counts.pause(performance.now()), { signal: this.listening.signal });
+    listen(globalThis, "online", () => this.decide(() => this.choice.forgive(performance.now())), { signal: this.listening.signal });
+    listen(document, "visibilitychange", () => this.counts.pause(performance.now()), { signal: this.listening.signal });
     const [room, stream] = [options.room, options.stream].map(encodeURIComponent);
     const edge = () => this.url ?? this.urls[0] ?? "";
     this.adaptation = new Adaptation({
@@ -229,7 +230,7 @@ export class Viewer extends Emitter<WatchEvent> {
 
   private start(transport: Transport): void {
     const layer = document.createElement("div");
-    layer.style.cssText = "position:absolute;inset:0";
+    layer.style.cssText = "position:absolute;top:0;right:0;bottom:0;left:0";
     // Below the one that is seen.
     this.options.into.append(layer);
     layer.style.zIndex = "0";
@@ -395,7 +396,7 @@ export class Viewer extends Emitter<WatchEvent> {
     try {
       const url = await this.address(edge, `playback/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`);
       const began = performance.now();
-      const { status } = await fetch(url, { method: "POST", body, keepalive: true, signal: AbortSignal.timeout(REPORT_MS / 2) });
+      const { status } = await fetch(url, { method: "POST", body, keepalive: true, signal: timeoutSignal(REPORT_MS / 2) });
       this.reportRtt = Math.round(performance.now() - began);
       if (status === 404) this.withoutReports.add(edge);
       this.counts.sent(now, report);
@@ -406,7 +407,7 @@ export class Viewer extends Emitter<WatchEvent> {
 
   private status(): void {
     const { phase, transport, url } = this;
-    const error = this.refusal?.error ?? [...this.errors.values()].at(-1) ?? null;
+    const error = this.refusal?.error ?? [...this.errors.values()].slice(-1)[0] ?? null;
     this.emit({ type: "status", phase, transport, url, error });
   }
 

@@ -1,5 +1,6 @@
 // A room's recordings at its edges, and the files of one of them.
 
+import { throwIfAborted } from "../abort.js";
 import { LongspanError } from "../error.js";
 import type { Token } from "../media/edge-sessions.js";
 import { httpOf } from "../media/hls-edges.js";
@@ -83,7 +84,7 @@ export class Files {
     try {
       const url = new URL(path, await link);
       isFromCdn = this.usesCdn;
-      if (signal.aborted) throw signal.reason;
+      throwIfAborted(signal);
       timer = setTimeout(abort, ANSWER_MS);
       const response = await fetch(url, { signal: request.signal, cache: mayChange ? "no-cache" : "default" });
       clearTimeout(timer);

@@ -80,5 +80,5 @@ export function streamsAt(manifest: Manifest, time: number): string[] {
 export function continues(before: RecordedStream, after: RecordedStream): boolean {
   return after.duration_ms >= before.duration_ms
     && before.spans.every(({ start_ms, position_ms }, i) => after.spans[i]?.start_ms === start_ms && after.spans[i].position_ms === position_ms)
-    && (after.spans[before.spans.length - 1]?.end_ms ?? 0) >= (before.spans.at(-1)?.end_ms ?? 0);
+    && (after.spans[before.spans.length - 1]?.end_ms ?? 0) >= (before.spans.slice(-1)[0]?.end_ms ?? 0);
 }
