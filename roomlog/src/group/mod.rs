@@ -90,6 +90,8 @@ pub struct RaftMember {
     campaigns: u64,
     /// The last term in which it was the leader.
     led_term: Option<u64>,
+    /// The last term in which it withdrew from an election.
+    withdrew_term: Option<u64>,
     pending: PendingRequests,
     writes: VecDeque<PendingWrite>,
     /// The number of the newest [`DiskWrite`].
@@ -148,6 +150,7 @@ impl RaftMember {
             timing,
             campaigns: 0,
             led_term: None,
+            withdrew_term: None,
             pending: PendingRequests::default(),
             writes: VecDeque::new(),
             last_write: 0,
@@ -316,13 +319,29 @@ impl RaftMember {
     }
 
     /// Repeats a running election after [`RETRY_TICKS`] to twice as many ticks if it fails. A leader that has lost its
-    /// majority asks as often as it sent heartbeats: pre-votes disturb nobody, and no other member is as quick to split the vote.
+    /// majority asks as often as it sent heartbeats: pre-votes disturb nobody.
     fn shorten_election_retry(&mut self) {
         let wait = match self.led_term == Some(self.node.raft.term) {
             true => HEARTBEAT_TICKS,
             false => RETRY_TICKS + self.draw() % RETRY_TICKS,
         };
         self.node.raft.election_elapsed = self.election_ticks().saturating_sub(wait);
+    }
+
+    /// Two members whose pre-votes cross would grant them to each other, and then split the vote. So the lower ID withdraws.
+    /// It does that once a term, because the other one may be unable to receive.
+    fn withdraw_for(&mut self, rival: &eraftpb::Message) {
+        let raft = &mut self.node.raft;
+        if raft.state == StateRole::PreCandidate
+            && rival.get_msg_type() == eraftpb::MessageType::MsgRequestPreVote
+            && rival.from > raft.id
+            && rival.term > raft.term
+            && raft.raft_log.is_up_to_date(rival.index, rival.log_term)
+            && self.withdrew_term.replace(raft.term) != Some(raft.term)
+        {
+            raft.become_follower(raft.term, raft::INVALID_ID);
+            self.shorten_election_retry();
+        }
     }
 
     fn draw(&self) -> usize {
@@ -348,6 +367,7 @@ impl RaftMember {
             };
             self.last_packets.insert(packet.from, last);
         }
+        self.withdraw_for(&packet.message);
         // Fails if the sender is not a member (any more), or if the response is too late.
         let _ = self.node.step(packet.message);
     }

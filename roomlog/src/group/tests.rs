@@ -213,6 +213,18 @@ fn a_group_has_a_leader_within_a_heartbeat_after_an_outage() {
 }
 
 #[test]
+fn two_members_that_campaign_at_once_do_not_split_the_vote() {
+    let mut cluster = Cluster::new(Compaction::default());
+    cluster.isolated = vec![3];
+    for member in &mut cluster.members[..2] {
+        member.node.campaign().unwrap();
+        member.process_ready(cluster.now);
+    }
+    cluster.drain();
+    assert_eq!(cluster.leader(), Some(1));
+}
+
+#[test]
 fn a_replaced_leader_serves_no_stale_read() {
     let mut cluster = Cluster::new(Compaction::default());
     let leader = cluster.elect();
