@@ -55,6 +55,10 @@ const UNRELIABLE_LOSS: f32 = 0.08;
 /// The time between such trials. Each one that fails costs about half a second of audio.
 const TRIAL_INTERVAL: Duration = Duration::from_secs(60);
 
+/// A mobile network fades for a moment, and then carries what it did before. Only after this time below its
+/// [floor](Congestion::set_floor) does a link count as narrower. It is then probed every [`WINDOW`].
+const FADE: Duration = Duration::from_secs(2);
+
 /// The weight of a new measurement of packet loss.
 const LOSS_GAIN: f32 = 0.2;
 
@@ -82,6 +86,9 @@ pub(crate) struct Congestion {
     queue: Option<Queue>,
     limit: Option<Limit>,
     random_loss: f32,
+    floor: u64,
+    /// For how long less than that has arrived. It counts down once the limit is no lower.
+    faded: Duration,
 }
 
 /// Successive round trips that were too long.
@@ -113,6 +120,10 @@ impl Congestion {
         } = feedback;
         // Without new reports the previous round trip is repeated.
         let is_stale = self.recent.back().is_some_and(|(_, last)| last.rtt == rtt);
+        let elapsed = self
+            .recent
+            .back()
+            .map_or(Duration::ZERO, |(at, _)| now - *at);
         self.recent
             .retain(|(at, _)| now <= *at + WINDOW + WINDOW / 8);
         self.recent.push_back((now, feedback));
@@ -134,6 +145,11 @@ impl Congestion {
                 BACKOFF
             };
             let bitrate = (estimate as f64).clamp(arriving * BACKOFF, arriving * most) as u64;
+            if arriving < self.floor as f64 {
+                // Receiver reports are too rare to tell a fade.
+                self.faded = FADE.min(self.faded + if feedback.is_coarse { FADE } else { elapsed });
+            }
+            let bitrate = bitrate.max(self.least());
             self.limit = Some(Limit {
                 bitrate,
                 is_astray: estimate > bitrate * 2,
@@ -145,6 +161,9 @@ impl Congestion {
             if now >= limit.congested + AFTERMATH && !feedback.is_coarse {
                 limit.bitrate = limit.bitrate.max(estimate);
             }
+            if limit.bitrate >= self.floor {
+                self.faded = self.faded.saturating_sub(elapsed);
+            }
             limit.is_astray = estimate < limit.bitrate / 2 || estimate > limit.bitrate * 2;
         }
         // Redundancy would add to an overload.
@@ -152,6 +171,19 @@ impl Congestion {
         if queued.is_none() && loss < OVERLOAD && !self.limit.is_some_and(is_recent) {
             self.random_loss += LOSS_GAIN * (loss - self.random_loss);
         }
+    }
+
+    /// Sets the bit/s below which a brief [fade](FADE) does not lower the limit.
+    pub(crate) fn set_floor(&mut self, floor: u64) {
+        self.floor = floor;
+        let least = self.least();
+        if let Some(limit) = &mut self.limit {
+            limit.bitrate = limit.bitrate.max(least);
+        }
+    }
+
+    fn least(&self) -> u64 {
+        if self.faded < FADE { self.floor } else { 0 }
     }
 
     /// The bit/s that may be sent. `None`: no bottleneck is known.
@@ -188,6 +220,8 @@ impl Congestion {
         }
         let interval = if is_crowded {
             CROWDED_PROBE_INTERVAL
+        } else if limit.bitrate < self.floor {
+            WINDOW
         } else {
             PROBE_INTERVAL
         };

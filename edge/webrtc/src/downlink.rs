@@ -31,6 +31,9 @@ const PROBE_LOSS: f32 = 0.02;
 /// The pacer's lowest bit/s, at which a screen's key frames still arrive.
 const MIN_PACE: u64 = 50_000;
 
+/// Video up to this many bit/s in all costs little audio if it does not fit. So it continues through a fade, and resumes at once.
+const LIGHT_VIDEO: u64 = 300_000;
+
 /// See the [module](self).
 #[derive(Default)]
 pub(crate) struct Downlink {
@@ -57,7 +60,6 @@ impl Downlink {
         }
         self.reviewed = Some(now);
         let limit = self.congestion.limit();
-        let available = limit.or(self.estimate).unwrap_or(u64::MAX / 2);
 
         let players = self.players.values();
         let audio: Vec<(u64, bool)> = players.filter_map(|player| player.audio(now)).collect();
@@ -75,6 +77,19 @@ impl Downlink {
 
         let players = self.players.values();
         let demands: Vec<Demand> = players.map(|player| player.demand(now)).collect();
+        let videos = demands.iter().filter(|demand| demand.best() != PAUSED);
+        let smallest = videos
+            .clone()
+            .filter_map(|demand| demand.ladder.layers().last());
+        let smallest: u64 = smallest.map(|layer| layer.bitrate).sum();
+        let is_light = (1..=LIGHT_VIDEO).contains(&smallest) && !has_many;
+        let floor = audio_cost(copies) + smallest * 5 / 4;
+        self.congestion.set_floor(if is_light { floor } else { 0 });
+        let available = self
+            .congestion
+            .limit()
+            .or(self.estimate)
+            .unwrap_or(u64::MAX / 2);
         let for_video = available.saturating_sub(audio_cost(copies));
         // The limit errs by about a tenth.
         let pace = limit.map(|limit| for_video.saturating_sub(limit / 10).max(MIN_PACE));
@@ -82,6 +97,9 @@ impl Downlink {
         let layers = allocate(for_video, limit.is_some(), &demands);
         for (player, layer) in self.players.values_mut().zip(&layers) {
             player.allot(now, copies, *layer, self.congestion.pace());
+            if is_light && *layer != PAUSED {
+                player.resume();
+            }
             if limit.is_some() {
                 player.pace(rtc);
             }
@@ -96,7 +114,6 @@ impl Downlink {
         if self.congestion.review(now, is_withholding, is_crowded) {
             rtc.bwe().reset(Bitrate::from(available));
         }
-        let videos = demands.iter().filter(|demand| demand.best() != PAUSED);
         let video: u64 = videos
             .map(|demand| demand.ladder.bitrate(demand.best()))
             .sum();

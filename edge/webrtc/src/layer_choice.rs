@@ -72,6 +72,11 @@ impl LayerChoice {
         self.layer = layer;
     }
 
+    /// Switches at once if the choice is smaller.
+    pub(crate) fn raise_to(&mut self, layer: usize) {
+        self.layer = self.layer.min(layer);
+    }
+
     /// Chooses among so many layers for a path that only shows whether the present one comes late.
     pub(super) fn by_lateness(&mut self, now: Instant, is_late: bool, layers: usize) -> usize {
         self.layer = self.among(layers);

@@ -186,6 +186,13 @@ impl Player {
         self.choice.follow(now, layer);
     }
 
+    /// Ends a pause at once, with the smallest layer.
+    pub(super) fn resume(&mut self) {
+        if let Some(smallest) = self.ladder.layers().len().checked_sub(1) {
+            self.choice.raise_to(smallest);
+        }
+    }
+
     /// Paces its video, also the retransmissions that continue after it is paused.
     pub(super) fn pace(&self, rtc: &mut Rtc) {
         let mut api = rtc.direct_api();

@@ -32,6 +32,9 @@ const STEP: Duration = Duration::from_millis(1);
 /// How much the bottleneck queues.
 const QUEUE: Duration = Duration::from_millis(200);
 
+/// A longer time between two frames is a freeze.
+const FREEZE_MS: u64 = 250;
+
 /// The headers of IP and UDP, in bytes.
 const HEADERS: usize = 28;
 
@@ -40,6 +43,7 @@ type Source = (u64, &'static [(u64, u32)]);
 
 const OBS: Source = (96_000, &[(2_500_000, 720)]);
 const BROWSER: Source = (32_000, &[(1_800_000, 720), (500_000, 360), (130_000, 180)]);
+const SMALL_CAMERA: Source = (32_000, &[(500_000, 360), (150_000, 180)]);
 const SCREEN: Source = (0, &[(400_000, 720)]);
 
 /// The last mile. Only the direction to the client has the bottleneck.
@@ -92,6 +96,10 @@ struct Class {
     /// Frames by stream and layer.
     seen: BTreeMap<(usize, usize), u64>,
     notices: Vec<String>,
+    /// When the first stream last had a frame that can be decoded, and whether its next one can be.
+    shown: (u64, bool),
+    /// The sum of its pauses above [`FREEZE_MS`], in ms.
+    frozen: u64,
 }
 
 /// What the client got in some time.
@@ -168,6 +176,8 @@ impl Class {
             heard: BTreeSet::new(),
             seen: BTreeMap::new(),
             notices: Vec::new(),
+            shown: (0, false),
+            frozen: 0,
         };
         class.run(4);
         class
@@ -213,6 +223,28 @@ impl Class {
             self.link.bitrate
         );
         received
+    }
+
+    /// Gives the link each of these bitrates for 200 ms. Returns the shares of heard audio and of frozen time.
+    fn follow(&mut self, trace: &[u64]) -> (f64, f64) {
+        let from = self.millis;
+        (self.shown.0, self.frozen) = (from, 0);
+        for bitrate in trace {
+            self.link.bitrate = *bitrate;
+            (0..200).for_each(|_| self.step());
+        }
+        self.show();
+        let heard = self
+            .heard
+            .range((0, from - 1_000)..(0, self.millis - 1_000))
+            .count();
+        let millis = (self.millis - from) as f64;
+        (heard as f64 * 20.0 / millis, self.frozen as f64 / millis)
+    }
+
+    fn show(&mut self) {
+        let pause = self.millis - std::mem::replace(&mut self.shown.0, self.millis);
+        self.frozen += if pause > FREEZE_MS { pause } else { 0 };
     }
 
     fn step(&mut self) {
@@ -269,6 +301,12 @@ impl Class {
                     } else {
                         let layer = usize::from(frame.data.last().unwrap() - 1);
                         *self.seen.entry((stream, layer)).or_default() += 1;
+                        if stream == 0 {
+                            self.shown.1 = frame.is_keyframe() || self.shown.1 && frame.contiguous;
+                            if self.shown.1 {
+                                self.show();
+                            }
+                        }
                     }
                 }
                 Output::Event(_) => {}
@@ -316,6 +354,26 @@ fn frames((audio, layers): Source, id: u64, millis: u64, now: Instant) -> Vec<Rt
         ));
     }
     frames
+}
+
+/// 40 s of a mobile network: its level drifts, each value scatters around that, and it fades for up to a second at times.
+fn mobile_trace(seed: u64) -> Vec<u64> {
+    let mut random = StdRng::seed_from_u64(seed);
+    let (mut level, mut fading): (f64, u32) = (random.random_range(4e5..1.5e6), 0);
+    let next = |_| {
+        level = (level * random.random_range(-0.2f64..0.2).exp()).clamp(3.5e5, 3e6);
+        fading = if random.random_bool(0.04) {
+            random.random_range(1..6)
+        } else {
+            fading.saturating_sub(1)
+        };
+        if fading > 0 {
+            50_000
+        } else {
+            (level * random.random_range(0.4..1.6)) as u64
+        }
+    };
+    (0..200).map(next).collect()
 }
 
 #[test]
@@ -402,6 +460,27 @@ fn audio_survives_a_swinging_bitrate() {
         let audio = swings.sum::<f64>() / 6.0;
         assert!(audio >= 0.97, "{audio}");
     }
+}
+
+#[test]
+fn small_video_continues_through_the_fades_of_a_mobile_network() {
+    let results =
+        [0, 1, 2, 3, 4, 5].map(|seed| Class::of(SMALL_CAMERA, 60).follow(&mobile_trace(seed)));
+    let heard = results.iter().map(|(heard, _)| heard / 6.0).sum::<f64>();
+    let frozen = results.iter().map(|(_, frozen)| frozen / 6.0).sum::<f64>();
+    assert!(heard >= 0.95 && frozen <= 0.33, "{results:?}");
+}
+
+#[test]
+fn small_video_gives_way_to_audio_on_a_link_that_stays_narrow_and_returns_soon() {
+    let mut class = Class::of(SMALL_CAMERA, 60);
+    class.link.bitrate = 150_000;
+    class.run(6);
+    let slow = class.run(30);
+    assert!(slow.audio >= 0.98 && slow.video[0].0 == 0.0, "{slow:?}");
+    class.link.bitrate = 1_000_000;
+    class.run(4);
+    assert!(class.run(2).video[0].0 >= 0.9);
 }
 
 #[test]
