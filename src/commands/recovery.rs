@@ -82,6 +82,12 @@ fn loss(outages: Outages, nodes: &[Node]) -> String {
     };
     let mut rows = Vec::from_iter(loss.kept.iter().map(|kept| ("the leader", kept.as_str())));
     rows.extend(kept_by(nodes));
+    if rows.is_empty() {
+        return format!(
+            "The store may have lost changes; noticed at {}. No key, ban, revocation or residency is missing.\nIf that is still so 30 s after that time, run longspan store accept.\n",
+            output::utc_time(loss.since_ms)
+        );
+    }
     let kept = table! { (by, kept) in rows;
         "KEPT BY" => by,
         "ENDS WHEN THE STORE IS ACCEPTED" => escaped(kept),

@@ -101,17 +101,23 @@ impl State {
     }
 
     /// The regions in which no relay has a lease, unless an operator has taken them out of service. A single node is none.
-    /// Edges may get through now and then, so they count only in regions without relays.
+    /// Some edges may get through now and then. If all of a region do, its relays have failed.
     pub fn view_partition(&self) -> Option<Partition> {
-        let relays = self
+        let has_relay = |region: &Region| {
+            self.membership
+                .known()
+                .any(|(_, known)| known.info.role == Role::Relay && known.info.region == *region)
+        };
+        let missing = self
             .membership
             .known()
-            .filter(|(_, known)| known.info.role == Role::Relay);
-        let with_relays = BTreeSet::from_iter(relays.map(|(_, known)| &known.info.region));
+            .filter(|(id, known)| known.info.role == Role::Edge && !self.nodes.contains_key(*id));
+        let mut doubtful = BTreeSet::from_iter(missing.map(|(_, known)| &known.info.region));
+        doubtful.retain(|region| has_relay(region));
         let counted = self
             .nodes
             .values()
-            .filter(|node| node.is_relay() || !with_relays.contains(&node.info.region));
+            .filter(|node| node.is_relay() || !doubtful.contains(&node.info.region));
         let reached: BTreeSet<&Region> = counted.map(|node| &node.info.region).collect();
         let lost = BTreeMap::from_iter(self.membership.known().filter(|(id, known)| {
             let is_revoked = self

@@ -59,3 +59,9 @@ fn removing_a_cut_off_relay_warns_of_the_classes_of_its_region() {
     let impact = without(&[0, 3, 4]).state().membership_impact(&remove);
     assert_eq!(impact.unwrap().unwrap().rooms, ["default/class"]);
 }
+
+#[test]
+fn relays_that_fail_beside_working_edges_are_no_partition() {
+    let partition = without(&[0, 1, 2]).state().view_partition().unwrap();
+    assert_eq!(partition.regions, ["jp", "sg"]);
+}
