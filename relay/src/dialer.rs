@@ -229,6 +229,12 @@ impl Dialer {
         match self.phase {
             Phase::Idle => {}
             _ if !closes => *self = Dialer::new(self.config),
+            // What has not moved by now may have no other path.
+            Phase::Closing(at)
+                if at <= now && seen.connection.is_some_and(|it| it.works && it.is_used) =>
+            {
+                self.phase = Phase::Closing(now + limits::UNWANTED);
+            }
             Phase::Closing(at) if at <= now => {
                 *self = Dialer::new(self.config);
                 return Some(Action::Close);

@@ -116,3 +116,21 @@ fn a_connection_is_closed_only_if_it_stays_unwanted() {
     assert_eq!(actions(&mut dialer, 40_000..80_000, unwanted), [70_000]);
     assert!(dialer.is_idle());
 }
+
+#[test]
+fn an_unwanted_connection_stays_while_it_is_used() {
+    let unwanted = |is_used| Situation {
+        connection: Some(Connection {
+            works: true,
+            is_used,
+            ..Connection::default()
+        }),
+        ..Situation::default()
+    };
+    let mut dialer = connected();
+    assert!(actions(&mut dialer, 1_000..70_000, unwanted(true)).is_empty());
+    assert_eq!(
+        actions(&mut dialer, 70_000..99_000, unwanted(false)),
+        [91_000]
+    );
+}
