@@ -34,6 +34,12 @@ async fn a_student_who_watches_by_hls_is_called_on_stage_and_leaves_it() {
 /// `transport`: how a student with this `query` in the link watches among the audience.
 async fn on_stage_and_back(query: &str, transport: &str) {
     let watches = format!("document.getElementById('transport').textContent === '{transport}'");
+    // WebRTC does not carry the age of a frame.
+    let delay = if transport == "WebRTC" {
+        ""
+    } else {
+        ", \\d+ ms"
+    };
     let backbone = Backbone::start(&["--no-sample", "--regions", "cn-beijing,hk,sg"]);
     let browser = Browser::start().await;
     let mut teacher = join(&backbone, &browser, "cn-beijing", "?as=teacher", DESKTOP).await;
@@ -53,7 +59,7 @@ async fn on_stage_and_back(query: &str, transport: &str) {
         &mut student,
         "the way of the picture is told in words",
         // On a busy machine either page may have gone on at another edge.
-        "/^((Beijing|Hong Kong|Singapore)( → )?)+, \\d+ ms$/.test(document.getElementById('route').textContent)",
+        &format!("/^((Beijing|Hong Kong|Singapore)( → )?)+{delay}$/.test(document.getElementById('route').textContent)"),
     )
     .await;
     let opened = student.eval("performance.timeOrigin").await;

@@ -235,7 +235,7 @@ impl Kind {
             Kind::MpegtsJs => page(format!("{pages}/mpegts.html?url={flv}")).await,
             Kind::MpvHls => Player::mpv(hls),
             Kind::MpvFlv => Player::mpv(flv),
-            Kind::Page => page(format!("{http}/classroom/{room}")).await,
+            Kind::Page => page(format!("{http}/classroom/{room}?via=mp4")).await,
         };
         Watching { kind: self, player }
     }

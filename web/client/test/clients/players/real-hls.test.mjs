@@ -40,7 +40,7 @@ test("a class that grows watches by HLS, while its edges are drained, frozen and
     await within("pictures come by HLS", () => page.eval(`shown.length > ${before + PICTURES}`));
   };
 
-  await within("a small class gets live MP4", async () => await text("transport") === "MP4");
+  await within("a small class gets WebRTC", async () => await text("transport") === "WebRTC");
   await page.eval(RECORD);
   for (let i = 1; i < LARGE_CLASS; i++) {
     const member = connect({ urls: [origin.http], room: "math", WebSocket });
