@@ -24,6 +24,8 @@ const TOO_MUCH: (f64, u64) = (0.05, 6_000);
 const CHANCE: (f64, f64) = (2.0, 400_000.0);
 /// The usual loss of a link is that of about so many bytes.
 const HORIZON: u64 = 3_000_000;
+/// So many bit/s of a link's demand may be all audio.
+const MAYBE_AUDIO: u64 = 1_000_000;
 /// The limit as a share of what was delivered.
 const MARGIN: f64 = 0.9;
 /// After a reduction, so many intervals have the packets from before it.
@@ -79,7 +81,7 @@ pub struct Link {
 impl Link {
     /// Headers and retransmissions add half to the bitrate of audio.
     fn need(&self) -> u64 {
-        self.demand.saturating_add(self.demand.min(1_000_000) / 2)
+        self.demand.saturating_add(self.demand.min(MAYBE_AUDIO) / 2)
     }
 }
 
@@ -186,7 +188,12 @@ impl CommonBottleneck {
             self.limit = None;
             return vec![None; links.len()];
         }
-        let mut shares = divide(limit.rate as u64, &needs).into_iter();
+        // In proportion, because a link with more tracks also has more audio. `divide` adds an eighth.
+        let part = (limit.rate / (needs.iter().sum::<u64>() as f64 * 9.0 / 8.0)).min(1.0);
+        let parts = needs
+            .iter()
+            .map(|need| ((*need as f64 * part) as u64).max(MAYBE_AUDIO.min(*need)));
+        let mut shares = divide(limit.rate as u64, &Vec::from_iter(parts)).into_iter();
         let share = |link: &Link| {
             let share = limit.links.contains(&link.key).then(|| shares.next())??;
             let reductions = self.reductions;
