@@ -30,7 +30,7 @@ export async function start({ cert, key }, undo) {
     tlsPort: TLS_PORTS.hk,
     async url(role, room, via) {
       const token = await tokenOf(backbone, role === "teacher" ? "ms-li" : "anna", undefined, { room });
-      return `${urls[0]}/classroom/${room}?token=${token}&via=${via}`;
+      return `${urls[0]}/classroom/${room}?token=${token}${via === "plain" ? "" : `&via=${via}`}`;
     },
     ingest: async (room) => `${backbone.edge("hk").rtmp}/live/${room}/teacher?token=${await tokenOf(backbone, "ms-li", undefined, { room })}`,
     prepare: (teacher) => click(teacher, "#teach"),

@@ -5,17 +5,20 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import * as direct from "./direct.mjs";
 import * as janus from "./janus.mjs";
 import * as longspan from "./longspan.mjs";
 import { encodeVideo } from "./encoder.mjs";
-import { PROFILES, SERVER } from "./network.mjs";
+import { PROFILES, readTrace, SERVER } from "./network.mjs";
 import { synthesize } from "./speech.mjs";
 import { trial } from "./trial.mjs";
 
-const SERVERS = { longspan, janus };
+const SERVERS = { longspan, janus, direct };
+/** Longspan's peers have only WebRTC. */
+const hasPeers = (via) => via === "plain" || via === "webrtc";
 
 function parseOptions() {
-  const defaults = { server: "longspan", side: "student", source: "camera", via: "webrtc", seconds: "12", "min-heard": "0" };
+  const defaults = { server: "longspan", side: "student", source: "camera", via: "plain", seconds: "12", "min-heard": "0" };
   const options = Object.fromEntries(Object.keys(defaults).map((name) => [name, { type: "string" }]));
   const parsed = parseArgs({ options: { ...options, json: { type: "boolean" } }, allowPositionals: true });
   const values = { ...defaults, ...parsed.values };
@@ -28,15 +31,18 @@ function parseOptions() {
     if (!(values[name] >= min && values[name] <= max)) throw new Error(`--${name} must be a number from ${min} to ${max}`);
     return Number(values[name]);
   };
+  for (const file of parsed.positionals.filter((name) => /\.csv$/i.test(name))) PROFILES[file] = readTrace(file);
   const [profiles, servers, vias] = [Object.keys(PROFILES), values.server.split(","), values.via.split(",")];
-  if (servers.includes("janus") && !vias.includes("webrtc")) throw new Error("Janus needs --via webrtc");
-  if (values.source === "obs" && (servers.includes("janus") || values.side !== "student")) throw new Error("--source obs needs --server longspan and --side student");
+  const peer = servers.find((name) => name !== "longspan");
+  if (peer && !vias.some(hasPeers)) throw new Error(`--server ${peer} needs --via plain or webrtc`);
+  if (servers.includes("direct") && values.side !== "student") throw new Error("--server direct needs --side student");
+  if (values.source === "obs" && (peer || values.side !== "student")) throw new Error("--source obs needs --server longspan and --side student");
   return {
     source: choose("source", [values.source], ["camera", "obs"])[0],
     profiles: choose("profile", parsed.positionals.length ? parsed.positionals : profiles, profiles),
     servers: choose("server", servers, Object.keys(SERVERS)),
     sides: choose("side", values.side.split(","), ["student", "teacher", "both"]),
-    vias: choose("transport", vias, ["webrtc", "mp4", "hls"]),
+    vias: choose("transport", vias, ["plain", "webrtc", "mp4", "hls"]),
     seconds: number("seconds", 2, 600), minHeard: number("min-heard", 0, 100), json: values.json,
   };
 }
@@ -61,8 +67,9 @@ async function main(undo) {
   for (const name of servers) running[name] = await SERVERS[name].start(files, undo);
   const trials = profiles.flatMap((profile) => sides.flatMap((side) => vias.flatMap((via) => servers.map((server) => ({ profile, side, via, server })))));
   if (!json) console.log(`| profile | side | transport | server | speech heard | longest gap | frozen | delay | first audio | heights |\n${"|---".repeat(10)}|`);
-  for (const [i, names] of trials.filter(({ server, via }) => server !== "janus" || via === "webrtc").entries()) {
-    const result = await trial({ ...names, server: running[names.server], profile: PROFILES[names.profile], speech, video, room: `class-${i}`, seconds });
+  for (const [i, names] of trials.filter(({ server, via }) => server === "longspan" || hasPeers(via)).entries()) {
+    const profile = { ...PROFILES[names.profile], peer: names.server === "direct" ? "teacher" : "server" };
+    const result = await trial({ ...names, server: running[names.server], profile, speech, video, room: `class-${i}`, seconds });
     const cells = [...Object.values(names), percent(result.heard), time(result.longestGap), percent(result.frozen), time(result.delay), time(result.firstAudio),
       result.heights.map(([ms, height]) => `${height} from ${Math.round(ms / 1_000)} s`).join(", ")];
     console.log(json ? JSON.stringify({ ...names, ...result }) : `| ${cells.join(" | ")} |`);

@@ -1,6 +1,7 @@
 // The last miles: links between the lab's host `server`, on which this runs, and the hosts `teacher` and `student`.
 
 import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 
 export const SERVER = "10.77.0.1";
 const ADDRESSES = { teacher: "10.77.0.2", student: "10.77.0.3" };
@@ -21,6 +22,16 @@ export const PROFILES = {
 const DEFAULT_RTT_MS = 40;
 /** How long each rate of a swinging link lasts. */
 const SWING_MS = 4_000;
+/** A link cannot have the rate 0. */
+const MIN_KBPS = 50;
+
+/** The profile of a CSV file with a header and rows of `time_ms,kbit_per_s`. */
+export function readTrace(file) {
+  const rows = readFileSync(file, "utf8").trim().split(/\s*[\r\n]/).slice(1).map((line) => line.split(",").map(Number.parseFloat));
+  const wrong = rows.findIndex(([ms, kbps], i) => !(ms >= (rows[i - 1]?.[0] ?? 0) && kbps >= 0));
+  if (wrong >= 0 || rows.length === 0) throw new Error(`${file}: row ${Math.max(wrong, 0) + 1} is not time_ms,kbit_per_s in ascending time`);
+  return { rtt: 60, trace: rows };
+}
 
 // Without the variable, other `lab` commands address the nodes of `longspan up`.
 const { LONGSPAN_BIN, LONGSPAN_LAB_SOCKET } = process.env;
@@ -34,8 +45,8 @@ const ip = (host, commands) => run([...on(host), "ip", "-batch", "-"], `${comman
 const nft = (host, rules) => run([...on(host), "nft", "-f", "-"], `${rules}\n`);
 const chain = (hook, priority, rules) => `table ip last_mile { chain ${hook} { type filter hook ${hook} priority ${priority}; ${rules}; }; }`;
 
-function degrade(host, { rtt = DEFAULT_RTT_MS, loss }, kbps) {
-  run([...LAB, "link", "degrade", "server", host, "--delay", `${rtt / 2}ms`, ...(loss ? ["--loss", `${loss}%`, "--burst", "1"] : []), ...(kbps ? ["--rate", String(kbps / 1_000)] : [])]);
+function degrade(host, { rtt = DEFAULT_RTT_MS, loss, peer = "server" }, kbps, ...more) {
+  run([...LAB, "link", "degrade", peer, host, ...more, "--delay", `${rtt / 2}ms`, ...(loss ? ["--loss", `${loss}%`, "--burst", "1"] : []), ...(kbps ? ["--rate", String(kbps / 1_000)] : [])]);
 }
 
 /** Browsers gather ICE candidates only on the interface of the default route. */
@@ -44,6 +55,8 @@ const setAddress = (host, address) => ip(host, ["address flush dev wan0", `addre
 /** Puts `hosts` behind a profile, and the other one behind a clean link. Returns a function that stops its timer. */
 export function applyProfile(profile, hosts, tlsPort) {
   nft("server", "flush ruleset");
+  // Debian's default, whatever this kernel has.
+  ip("server", ["route replace 10.77.0.0/24 dev wan0 congctl cubic"]);
   for (const [host, address] of Object.entries(ADDRESSES)) {
     const own = hosts.includes(host) ? profile : PROFILES.clean;
     setAddress(host, address);
@@ -57,6 +70,13 @@ export function applyProfile(profile, hosts, tlsPort) {
     for (const host of hosts) degrade(host, profile, rates[turn % rates.length]);
   }, SWING_MS);
   return () => clearInterval(timer);
+}
+
+/** Lets the downlinks of `hosts` follow the profile's trace from the time `from` on. Returns a function that stops it. */
+export function followTrace(profile, hosts, from) {
+  const set = (kbps) => { for (const host of hosts) degrade(host, profile, Math.max(MIN_KBPS, kbps), "--one-way"); };
+  const timers = profile.trace.map(([ms, kbps]) => setTimeout(set, from + ms - Date.now(), kbps));
+  return () => timers.forEach(clearTimeout);
 }
 
 /** Gives a host the later rate of its profile. */

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { within } from "../../web/client/test/backbone.mjs";
 import { Page } from "../../web/client/test/chromium.mjs";
 import { startEncoder } from "./encoder.mjs";
-import { applyProfile, changeAddress, on, widen } from "./network.mjs";
+import { applyProfile, changeAddress, followTrace, on, widen } from "./network.mjs";
 import { compare, KHZ, MAX_DELAY_MS } from "./speech.mjs";
 
 const PROBE = await readFile(new URL("probe.js", import.meta.url), "utf8");
@@ -19,7 +19,7 @@ const FIRST_AUDIO_MS = 20_000;
 /** The time from the first audio to the measurement, in which jitter buffers and bandwidth estimates settle. */
 const SETTLE_MS = 2_000;
 /** How long the recording outlasts the measurement, for speech that is delayed. */
-const TAIL_MS = { webrtc: 2_000, mp4: 4_000, hls: MAX_DELAY_MS };
+const TAIL_MS = { plain: 4_000, webrtc: 2_000, mp4: 4_000, hls: MAX_DELAY_MS };
 /** Video is frozen while no new frame is shown for at least this long. */
 const FREEZE_MS = 500;
 
@@ -65,6 +65,7 @@ export async function trial({ server, speech, video, room, profile, side, via, s
 
     const from = firstAudio + SETTLE_MS;
     const to = from + seconds * 1_000;
+    if (profile.trace) undo.push(followTrace(profile, hosts, from));
     if (profile.changesAddress) await sleep(from + (to - from) / 4 - Date.now()).then(() => hosts.forEach(changeAddress));
     if (profile.widensTo) await sleep((from + to) / 2 - Date.now()).then(() => hosts.forEach((host) => widen(host, profile)));
     await sleep(to + TAIL_MS[via] - Date.now());
