@@ -209,11 +209,16 @@ impl CommonBottleneck {
         shares
     }
 
-    /// The beginning of an overflow is left out by its size.
+    /// The beginning of an overflow is left out by its size. A limit is surely below the bottleneck only before it rises much.
     fn note_usual_loss(&mut self, links: &[Link]) {
+        let has_room = self
+            .limit
+            .as_ref()
+            .is_none_or(|limit| (SETTLING..=SETTLING + RISE.0).contains(&limit.age));
         let usual = links.iter().map(|link| {
             let mut usual = self.usual.get(&link.key).copied().unwrap_or_default();
-            if !link.passage.overflows()
+            if has_room
+                && !link.passage.overflows()
                 && link.passage.loss() < OVERFLOW.0 + CHANCE.0 * usual.loss()
             {
                 usual = usual.and(link.passage);
