@@ -59,6 +59,7 @@ impl Default for Limits {
             // About half of the machine: Opus to AAC takes 3 to 4 % of a core.
             // limit: transcoded streams | node: share | Viewers that need the other audio codec are refused (`limits.transcodes`)
             transcodes: 16 * available_parallelism().map_or(1, NonZero::get),
+            // limit: CPU use for an audience over WebRTC, in percent | node: none | New viewers of the classroom page get live MP4 (`limits.webrtc_audience_cpu_percent`)
             webrtc_audience_cpu_percent: 50,
             ring: ring::Limits::default(),
             // In a lecture a late frame is better than none, until the next group is of more use.

@@ -439,7 +439,16 @@ fn opus_in_mp4_has_no_gap_where_packets_are_missing() {
     let catalog = Arc::new(opus::without_transcoding(&catalog));
     let seen = Watched::play(&catalog, &samples, Format::Mp4WithOpus);
     assert!(seen[0].header.file_start.windows(4).any(|it| it == b"dOps"));
-    let times: Vec<u64> = seen[1..].iter().map(|it| it.timestamp / 1_000).collect();
+    let runs = seen[1..]
+        .iter()
+        .flat_map(|it| longspan_media::fmp4::runs(&it.bytes).unwrap());
+    let mut times = Vec::new();
+    for mut run in runs {
+        for sample in run.samples {
+            times.push(run.time / 28_224);
+            run.time += u64::from(sample.duration);
+        }
+    }
     assert_eq!(times, [0, 20, 40, 60, 80, 100]);
 }
 
