@@ -27,6 +27,8 @@ const FRAMES: u64 = 5;
 const MAX_GROUPS: usize = 512;
 /// A viewer's pause before it subscribes again.
 const RESUBSCRIBE_AFTER: Duration = Duration::from_millis(300);
+/// Like an edge, a viewer stays with a stream that the controller omits until its frames pause for this long.
+const OMITTED_PAUSE: Duration = Duration::from_secs(5);
 
 /// A stream that an edge publishes, with a new generation each time.
 pub struct PublishedStream {
@@ -420,6 +422,10 @@ impl World {
         let Some((origin, generation)) = known_source else {
             if let (Some(local), false) = (key, is_static) {
                 // The controller says that the publisher is gone.
+                let last_frame = self.viewers[viewer].seen.last_frame;
+                if last_frame.is_some_and(|at| self.now < at + OMITTED_PAUSE) {
+                    return self.after(OMITTED_PAUSE, Event::Resubscribe(viewer as u32));
+                }
                 self.viewers[viewer].key = None;
                 self.viewer_of.remove(&local);
                 self.input(node, Input::Unsubscribe { local });

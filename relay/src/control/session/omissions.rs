@@ -79,7 +79,8 @@ impl Omissions {
             !is_kept && !listed.contains(info.id.as_str()) && !revoked.contains(info.id.as_str())
         }));
         let is_returning = std::mem::take(&mut self.is_returning);
-        if !is_returning && !omitted.iter().any(|info| is_linked(&info.id)) {
+        let is_partitioned = self.unlisted().any(&is_linked);
+        if !is_returning && !is_partitioned && !omitted.iter().any(|info| is_linked(&info.id)) {
             return;
         }
         for info in omitted {

@@ -91,6 +91,14 @@ fn each_opening_of_the_border_gives_the_others_time_to_rejoin() {
 }
 
 #[test]
+fn a_node_that_expires_later_behind_the_same_border_is_kept_too() {
+    let mut node = Node::new("near");
+    node.receive(directory("abroad far me"));
+    node.receive(directory("abroad me"));
+    assert_eq!(node.kept_after(2 * REJOIN), ["far", "near"]);
+}
+
+#[test]
 fn a_revoked_node_is_not_kept() {
     for mut node in [Node::new("near"), Node::partitioned()] {
         let mut received = directory("abroad me");
