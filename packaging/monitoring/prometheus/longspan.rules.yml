@@ -79,6 +79,15 @@ groups:
           description: Active streams continue, but new ones cannot start. Check `/readyz` on each controller.
           runbook: docs/operator/troubleshooting.md#no-controller-responds
 
+      - alert: LongspanStoreLostChanges
+        expr: longspan_store_loss_unaccepted == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The store is empty or older than what the nodes know
+          description: Nodes keep their restrictions until the store is restored or accepted. Run `longspan store show`.
+          runbook: docs/operator/troubleshooting.md#the-store-has-lost-changes
+
       - alert: LongspanStoreDown
         expr: longspan_leader == 1 and longspan_store_up == 0
         for: 30s

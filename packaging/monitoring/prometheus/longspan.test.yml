@@ -114,6 +114,7 @@ tests:
       - { series: 'longspan_cert_expiry_seconds{instance="r"}', values: '400000-15x200' }
       - { series: 'longspan_log_disk_up{instance="r"}', values: '0x200' }
       - { series: 'longspan_overloaded{instance="r"}', values: '1x200' }
+      - { series: 'longspan_store_loss_unaccepted{instance="c"}', values: '1x200' }
       - { series: 'longspan_tracks_shed_total{instance="r"}', values: '0+1x200' }
       - { series: 'longspan_rejected_total{instance="e",reason="too_many_publishers"}', values: '0+1x200' }
       - { series: 'longspan_frames_dropped_total{instance="e",reason="viewer_lag"}', values: '0+60x200' }
@@ -133,6 +134,7 @@ tests:
           - { labels: '{alertname="LongspanRoomLogStopped"}', value: 1 }
           - { labels: '{alertname="LongspanRoutesStale"}', value: 1 }
           - { labels: '{alertname="LongspanStoreDown"}', value: 1 }
+          - { labels: '{alertname="LongspanStoreLostChanges"}', value: 1 }
           - { labels: '{alertname="LongspanTracksShed"}', value: 1 }
 
   - name: a store that is down is reported before the spool is full
