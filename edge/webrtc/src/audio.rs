@@ -1,7 +1,8 @@
 //! Sends one Opus track, and repairs its packet loss with redundant copies (RED, RFC 2198). Pure.
 //!
 //! A packet that the client reports as lost (NACK) also travels as a copy in the next packet. Browsers have no RTX for
-//! audio, and resending it under its old sequence number would reuse a nonce of SRTP.
+//! audio, and resending it under its old sequence number would reuse a nonce of SRTP. One that is too old for RED
+//! is sent under a new number: jitter buffers go by timestamps.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -10,8 +11,11 @@ use str0m::{
     rtp::{RedEncoder, RedundantBlock, SeqNo},
 };
 
-/// How many packets are kept: 320 ms, the largest offset that RED can express.
-const HISTORY: usize = 16;
+/// How many packets are kept: a second, the longest buffer of the client library.
+const HISTORY: usize = 50;
+
+/// The largest offset that RED can express, in packets: 320 ms.
+const MAX_OFFSET: usize = 16;
 
 /// The most bytes of a payload, as for video.
 const MAX_PAYLOAD: usize = 1_120;
@@ -35,6 +39,8 @@ pub(crate) fn copies_for(loss: f32) -> usize {
 pub(crate) struct AudioSender {
     /// The newest last.
     history: VecDeque<Sent>,
+    /// The timestamps and payloads to send by themselves.
+    late: VecDeque<(u32, Arc<[u8]>)>,
     /// How many previous packets each packet repeats.
     pub(crate) copies: usize,
 }
@@ -45,6 +51,8 @@ struct Sent {
     timestamp: u32,
     payload: Arc<[u8]>,
     is_requested: bool,
+    /// The age in packets from which it may be requested. The client keeps asking, since the number never arrives.
+    due: usize,
 }
 
 impl AudioSender {
@@ -56,18 +64,33 @@ impl AudioSender {
         timestamp: u32,
         payload: &Arc<[u8]>,
     ) -> Option<Vec<u8>> {
-        let (mut blocks, mut size, mut resent) = (Vec::new(), 1 + payload.len(), 0);
+        let requested = self
+            .history
+            .iter()
+            .rev()
+            .enumerate()
+            .skip(self.copies)
+            .filter(|(_, sent)| sent.is_requested);
+        // The oldest are played first.
+        let youngest_resent = requested
+            .rev()
+            .take(MAX_RESENT)
+            .last()
+            .map_or(0, |(age, _)| age);
+        let (mut blocks, mut size) = (Vec::new(), 1 + payload.len());
         for (age, sent) in self.history.iter_mut().rev().enumerate() {
-            let is_resent = age >= self.copies && sent.is_requested && resent < MAX_RESENT;
-            if age >= self.copies && !is_resent {
+            if age >= self.copies && (!sent.is_requested || age < youngest_resent) {
+                continue;
+            }
+            (sent.is_requested, sent.due) = (false, age + age / 2);
+            if age >= MAX_OFFSET {
+                self.late.push_front((sent.timestamp, sent.payload.clone()));
                 continue;
             }
             size += BLOCK_HEADER + sent.payload.len();
             if size > MAX_PAYLOAD {
-                break;
+                continue;
             }
-            resent += usize::from(is_resent);
-            sent.is_requested = false;
             blocks.push(RedundantBlock {
                 pt: *opus,
                 timestamp_offset: timestamp.wrapping_sub(sent.timestamp),
@@ -82,16 +105,28 @@ impl AudioSender {
             timestamp,
             payload: payload.clone(),
             is_requested: false,
+            due: 0,
         });
         blocks.retain(RedundantBlock::fits);
         blocks.reverse();
         (!blocks.is_empty()).then(|| RedEncoder::encode(*opus, payload, &blocks))
     }
 
+    /// The timestamp and payload of a requested packet that is too old for RED.
+    pub(crate) fn poll_late(&mut self) -> Option<(u32, Arc<[u8]>)> {
+        self.late.pop_front()
+    }
+
     /// Takes an entry of a NACK: the packet `first` is lost, and those of the next 16 whose bit is set (RFC 4585 §6.2.1).
     pub(crate) fn request(&mut self, first: u16, following: u16) {
         let lost = u32::from(following) << 1 | 1;
-        for sent in &mut self.history {
+        for (_, sent) in self
+            .history
+            .iter_mut()
+            .rev()
+            .enumerate()
+            .filter(|(age, sent)| *age >= sent.due)
+        {
             let distance = u32::from(sent.number.wrapping_sub(first));
             sent.is_requested |= lost.checked_shr(distance).is_some_and(|bits| bits & 1 == 1);
         }
@@ -142,8 +177,12 @@ mod tests {
         (0..30).for_each(|number| drop(send(&mut sender, number, 80)));
         sender.request(2, 0);
         sender.request(20, 0b101);
-        assert_eq!(send(&mut sender, 30, 80), [21, 23]);
-        assert_eq!(send(&mut sender, 31, 80), [20]);
-        assert!(send(&mut sender, 32, 80).is_empty());
+        assert_eq!(send(&mut sender, 30, 80), [20]);
+        assert_eq!(sender.poll_late(), Some((2 * 960, vec![2; 80].into())));
+        assert_eq!(send(&mut sender, 31, 80), [21, 23]);
+        // These requests have crossed the copies.
+        sender.request(2, 0);
+        sender.request(20, 0b101);
+        assert!(send(&mut sender, 32, 80).is_empty() && sender.poll_late().is_none());
     }
 }

@@ -7,6 +7,9 @@ use crate::frame::{Ladder, MAX_LAYERS};
 /// In place of a layer: no video is sent, or only the key frames of a screen.
 pub(crate) const PAUSED: usize = MAX_LAYERS;
 
+/// In place of a layer: the viewer waits for its first frame, which is from the smallest layer.
+pub(crate) const STARTING: usize = PAUSED + 1;
+
 /// How a client displays a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct View {
@@ -19,6 +22,11 @@ pub struct View {
 }
 
 impl View {
+    /// Whether video may begin smaller. Text would be unreadable, and a client without a size may keep that of the first frame.
+    pub(crate) fn starts_small(self) -> bool {
+        !self.is_screen && self.height > Some(0)
+    }
+
     /// The height of the video that satisfies it.
     pub(crate) fn needed_height(self) -> u32 {
         let height = self.height.filter(|height| *height == 0 || !self.is_screen);
@@ -56,11 +64,17 @@ impl Demand {
         let bitrate = self.ladder.bitrate(layer);
         bitrate + if layer < self.current { bitrate / 5 } else { 0 }
     }
+
+    /// The same without its discardable frames.
+    fn least_cost(&self, layer: usize) -> u64 {
+        self.cost(layer)
+            .saturating_sub(self.ladder.layers()[layer].discardable)
+    }
 }
 
 /// A layer for each demand, within `available` bit/s. Screens come first, then the active speaker, then the rest by
 /// displayed size. Each video gets its smallest layer before any gets a larger one. Unless `may_pause`, each gets its
-/// smallest layer even if that does not fit.
+/// smallest layer even if that does not fit. The result exceeds `available` where discardable frames have to be left out.
 pub(crate) fn allocate(available: u64, may_pause: bool, demands: &[Demand]) -> Vec<usize> {
     let mut order: Vec<usize> = (0..demands.len()).collect();
     order.sort_by_key(|at| {
@@ -77,7 +91,7 @@ pub(crate) fn allocate(available: u64, may_pause: bool, demands: &[Demand]) -> V
         let smallest = demand.ladder.layers().len().checked_sub(1);
         let resumes = demand.current == PAUSED && !demand.view.is_screen;
         let reserved = if resumes { reserve } else { 0 };
-        let fits = smallest.is_some_and(|smallest| demand.cost(smallest) + reserved <= left);
+        let fits = smallest.is_some_and(|smallest| demand.least_cost(smallest) + reserved <= left);
         if fits || !may_pause {
             layers[at] = smallest.unwrap_or(0);
             left = left.saturating_sub(demand.cost(layers[at]));

@@ -104,6 +104,8 @@ struct Limit {
     bitrate: u64,
     /// The estimate, which sets the pace of packets, is far from `bitrate`.
     is_astray: bool,
+    /// A fade has just ended, and the estimate does not show that yet.
+    has_recovered: bool,
     congested: Instant,
     probed: Instant,
     /// When the limit was last too low for something.
@@ -130,6 +132,7 @@ impl Congestion {
         if is_stale && loss < OVERLOAD {
             return;
         }
+        let had_queue = self.queue.is_some();
         let queued = self.queued(now, rtt, loss);
         let patience = match loss >= self.random_loss + OVERFLOW {
             true => OVERFLOWING_QUEUE,
@@ -149,16 +152,25 @@ impl Congestion {
                 // Receiver reports are too rare to tell a fade.
                 self.faded = FADE.min(self.faded + if feedback.is_coarse { FADE } else { elapsed });
             }
+            // A queue cannot drain while much more is sent than arrives.
+            let is_overfilled = arriving * UNDERRATED < self.least() as f64;
+            if let Some(queue) = self.queue.as_mut().filter(|_| is_overfilled) {
+                queue.level.1 = now;
+            }
             let bitrate = bitrate.max(self.least());
             self.limit = Some(Limit {
                 bitrate,
                 is_astray: estimate > bitrate * 2,
+                has_recovered: false,
                 congested: now,
                 probed: self.limit.map_or(now - WINDOW, |limit| limit.probed),
                 withheld: now,
             });
         } else if let Some(limit) = &mut self.limit {
-            if now >= limit.congested + AFTERMATH && !feedback.is_coarse {
+            limit.has_recovered |= had_queue && queued.is_none() && estimate < self.floor;
+            let is_fresh =
+                limit.bitrate < self.floor && limit.probed >= limit.congested + WINDOW / 8;
+            if (is_fresh || now >= limit.congested + AFTERMATH) && !feedback.is_coarse {
                 limit.bitrate = limit.bitrate.max(estimate);
             }
             if limit.bitrate >= self.floor {
@@ -225,7 +237,8 @@ impl Congestion {
         } else {
             PROBE_INTERVAL
         };
-        let probes = (limit.is_astray && now >= limit.probed + WINDOW)
+        let probes = std::mem::take(&mut limit.has_recovered)
+            || (limit.is_astray && now >= limit.probed + WINDOW)
             || (is_withholding
                 && !is_coarse
                 && now >= limit.probed.max(limit.congested) + interval);

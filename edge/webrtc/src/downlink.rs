@@ -11,6 +11,7 @@ use crate::{
     audio::copies_for,
     budget::{Demand, PAUSED, allocate},
     congestion::Congestion,
+    loss_cause::LossCause,
     notices::StreamId,
     pacer::Pacer,
     player::Player,
@@ -40,6 +41,7 @@ pub(crate) struct Downlink {
     pub(crate) players: BTreeMap<StreamId, Player>,
     pub(crate) congestion: Congestion,
     pub(crate) pacer: Pacer,
+    loss_cause: LossCause,
     /// The smoothed estimate, in bit/s.
     pub(crate) estimate: Option<u64>,
     reviewed: Option<Instant>,
@@ -85,18 +87,21 @@ impl Downlink {
         let is_light = (1..=LIGHT_VIDEO).contains(&smallest) && !has_many;
         let floor = audio_cost(copies) + smallest * 5 / 4;
         self.congestion.set_floor(if is_light { floor } else { 0 });
-        let available = self
-            .congestion
-            .limit()
-            .or(self.estimate)
-            .unwrap_or(u64::MAX / 2);
+        let estimate = self.estimate.filter(|_| !self.loss_cause.is_random());
+        let available = self.congestion.limit().or(estimate).unwrap_or(u64::MAX / 2);
         let for_video = available.saturating_sub(audio_cost(copies));
         // The limit errs by about a tenth.
         let pace = limit.map(|limit| for_video.saturating_sub(limit / 10).max(MIN_PACE));
         self.pacer.bitrate = pace.filter(|_| has_many);
         let layers = allocate(for_video, limit.is_some(), &demands);
+        let allotted = demands
+            .iter()
+            .zip(&layers)
+            .map(|(demand, layer)| demand.ladder.bitrate(*layer));
+        let is_short = limit.is_some() && allotted.sum::<u64>() > for_video;
         for (player, layer) in self.players.values_mut().zip(&layers) {
             player.allot(now, copies, *layer, self.congestion.pace());
+            player.skips_discardable = is_short;
             if is_light && *layer != PAUSED {
                 player.resume();
             }
@@ -106,7 +111,10 @@ impl Downlink {
         }
 
         let is_withheld = |(demand, layer): (&Demand, &usize)| *layer > demand.best();
-        let is_withholding = copies < wanted_copies || demands.iter().zip(&layers).any(is_withheld);
+        let is_withholding =
+            is_short || copies < wanted_copies || demands.iter().zip(&layers).any(is_withheld);
+        let loss = limit.is_none().then(|| self.congestion.random_loss());
+        self.loss_cause.review(now, loss, is_withholding);
         let is_playing = |(demand, layer): (&Demand, &usize)| {
             *layer != PAUSED && demand.ladder.bitrate(*layer) > 0
         };

@@ -3,7 +3,7 @@
 //! Unlike the muxed formats it holds no frames back to interleave the tracks, and fills no gaps: WebRTC players do both.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -27,10 +27,11 @@ use tokio::{
 };
 
 use super::{
-    budget::{PAUSED, View},
+    budget::{PAUSED, STARTING, View},
     frame::{Converter, RtcFrame},
     layer_choice::LayerChoice,
     playable::check_playable,
+    recent::Recent,
     video_order::VideoOrder,
 };
 
@@ -39,9 +40,6 @@ const REVIEW: Duration = Duration::from_secs(1);
 
 /// The shortest time between two requests for a key frame. Those in between wait.
 const KEY_FRAME_REQUESTS: Duration = Duration::from_secs(1);
-
-/// The most bytes since the newest key frame that are kept for new viewers. Beyond it they wait for the next one.
-const MAX_RECENT: usize = 16 << 20;
 
 /// Identifies a feed in its listeners' queues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -71,9 +69,7 @@ struct State {
     wanted: Vec<usize>,
     /// How many viewers display it at each height.
     heights: BTreeMap<u32, usize>,
-    /// Video of the largest layer since its newest key frame.
-    recent: VecDeque<Arc<RtcFrame>>,
-    recent_bytes: usize,
+    recent: Recent,
     listeners: Vec<Frames>,
 }
 
@@ -152,11 +148,6 @@ impl RtcFeed {
         }
     }
 
-    /// The video since the newest key frame: what a new viewer needs first.
-    pub fn recent(&self) -> Vec<Arc<RtcFrame>> {
-        self.state.lock().recent.iter().cloned().collect()
-    }
-
     /// Switches to a lower layer while the backbone delivers this one late, and tries a higher one from time to time.
     fn review(&self, reader: &mut Reader, choice: &mut LayerChoice, now: Instant) {
         let (is_late, layers) = (reader.review_video(), self.state.lock().converter.layers());
@@ -174,12 +165,17 @@ impl RtcFeed {
 
     /// Receives the largest layer that the backbone carries, and the smaller ones that viewers need.
     fn subscribe(&self, reader: &mut Reader, choice: &LayerChoice) {
-        let mut state = self.state.lock();
+        let state = &mut *self.state.lock();
         let largest = choice.among(state.converter.layers());
-        if self.largest.swap(largest, Ordering::Relaxed) != largest {
-            state.recent.clear();
-        }
-        let is_needed = |layer: &usize| *layer == largest || state.wanted.get(*layer) > Some(&0);
+        self.largest.store(largest, Ordering::Relaxed);
+        let is_wanted = |layer: usize| state.wanted.get(layer) > Some(&0);
+        let is_needed = |layer: &usize| {
+            *layer == largest
+                || (*layer > largest
+                    && (is_wanted(*layer)
+                        || (*layer == state.converter.smallest() && is_wanted(STARTING))))
+        };
+        state.recent.retain(is_needed);
         let smaller = (largest.max(1)..state.converter.layers()).filter(is_needed);
         let layers = Layers {
             first: largest == 0,
@@ -270,17 +266,8 @@ impl State {
         };
         frame.ladder.largest = largest;
         let frame = Arc::new(frame);
-        if frame.kind == Kind::Video && frame.layer == largest {
-            if frame.key {
-                self.recent.clear();
-                self.recent_bytes = 0;
-            }
-            self.recent_bytes += frame.size();
-            if self.recent_bytes > MAX_RECENT {
-                self.recent.clear();
-            } else if frame.key || !self.recent.is_empty() {
-                self.recent.push_back(frame.clone());
-            }
+        if frame.kind == Kind::Video {
+            self.recent.push(&frame);
         }
         self.listeners.retain(|listener| {
             let sent = listener.try_send((id, frame.clone()));
@@ -308,11 +295,14 @@ pub struct RtcViewer {
 impl RtcViewer {
     pub(super) fn new(feed: FeedRef<RtcFeed>, seat: Seat, view: View) -> RtcViewer {
         feed.change_height(None, Some(view.needed_height()));
+        // The layer arrives while the client connects.
+        let shown = if view.starts_small() { STARTING } else { 0 };
+        feed.change_layer(0, shown);
         RtcViewer {
             height: view.needed_height(),
             feed,
             layer: 0,
-            shown: 0,
+            shown,
             seat,
         }
     }
@@ -326,7 +316,7 @@ impl RtcViewer {
     pub fn set_layers(&mut self, wanted: usize, shown: usize) {
         if shown != self.shown {
             self.log().set_rendition(&match shown {
-                0 => String::new(),
+                0 | STARTING => String::new(),
                 PAUSED => "audio only".to_owned(),
                 layer => format!("layer {layer}"),
             });
@@ -334,6 +324,17 @@ impl RtcViewer {
         self.feed.change_layer(self.layer, wanted);
         self.feed.change_layer(self.shown, shown);
         (self.layer, self.shown) = (wanted, shown);
+    }
+
+    /// The video since the newest key frame: what it needs first.
+    pub(super) fn recent(&self) -> Vec<Arc<RtcFrame>> {
+        let (state, largest) = (self.feed.state.lock(), self.feed.largest());
+        let preferred = if self.shown == STARTING {
+            state.converter.smallest()
+        } else {
+            largest
+        };
+        state.recent.frames(preferred, largest)
     }
 
     /// Counts for the records of its session.

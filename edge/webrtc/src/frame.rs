@@ -32,7 +32,7 @@ pub struct Ladder {
     pub audio: u64,
     /// The largest layer that the backbone delivers.
     pub largest: usize,
-    rungs: [Rung; MAX_LAYERS],
+    pub(crate) rungs: [Rung; MAX_LAYERS],
     count: usize,
 }
 
@@ -41,6 +41,8 @@ pub struct Ladder {
 pub struct Rung {
     /// In bit/s.
     pub bitrate: u64,
+    /// The part of it that frames take on which no other depends: its highest temporal layer.
+    pub discardable: u64,
     /// In pixels.
     pub height: u32,
     /// It costs a transcoder, so it is sent only where no larger layer fits.
@@ -55,7 +57,7 @@ impl Ladder {
             *rung = Rung {
                 bitrate,
                 height,
-                is_transcoded: false,
+                ..Rung::default()
             };
         }
         Ladder {
@@ -92,6 +94,8 @@ pub struct RtcFrame {
     pub generation: u64,
     /// Decodable without earlier frames.
     pub key: bool,
+    /// No other frame depends on it.
+    pub is_discardable: bool,
     /// When to present it, in µs. Continuous over all generations.
     pub time: u64,
     /// The same on this process's clock.
@@ -144,6 +148,7 @@ struct Layer {
     /// The group and index of the next sample, unless some are missing.
     expected: Option<(u64, u64)>,
     rate: Rate,
+    discardable: Rate,
 }
 
 impl Layer {
@@ -217,6 +222,7 @@ impl Converter {
                     number: self.begun << 32,
                     expected: None,
                     rate: Rate::default(),
+                    discardable: Rate::default(),
                 }
             });
             (layer.pixels, layer.height) = (pixels(video), video.height);
@@ -229,6 +235,14 @@ impl Converter {
     /// How many layers there are.
     pub(super) fn layers(&self) -> usize {
         self.layers.len()
+    }
+
+    /// The smallest layer that needs no transcoder.
+    pub(super) fn smallest(&self) -> usize {
+        self.layers
+            .iter()
+            .rposition(|it| it.limit.is_none())
+            .unwrap_or(0)
     }
 
     /// The track of a layer after the first.
@@ -253,6 +267,7 @@ impl Converter {
         let mut ladder = Ladder::of(audio, &self.layers.iter().map(rung).collect::<Vec<_>>());
         for (rung, layer) in ladder.rungs.iter_mut().zip(&self.layers) {
             rung.is_transcoded = layer.limit.is_some();
+            rung.discardable = layer.discardable.bits_per_s.unwrap_or(0);
         }
         ladder
     }
@@ -304,6 +319,10 @@ impl Converter {
             config.bitstream(sample.key, &sample.data)?,
         );
         layer.rate.add(sample.timestamp, data.len());
+        layer.discardable.add(
+            sample.timestamp,
+            usize::from(sample.discardable) * data.len(),
+        );
         let payloads = match is_vp8 {
             true => packetizer::vp8_payloads(&data),
             false => packetizer::payloads(&data),
@@ -342,6 +361,7 @@ impl Converter {
             layer,
             generation: self.generation,
             key: sample.key,
+            is_discardable: sample.discardable,
             time,
             at: self.at(time, now),
             arrived: now,

@@ -11,7 +11,7 @@ use str0m::{Rtc, media::Frequency, rtp::RtpWrite};
 
 use crate::{
     audio::AudioSender,
-    budget::{Demand, PAUSED, View},
+    budget::{Demand, PAUSED, STARTING, View},
     frame::{Ladder, RtcFrame},
     layer_choice::LayerChoice,
     offer::Lines,
@@ -35,7 +35,7 @@ const MAX_QUEUED: Duration = Duration::from_millis(700);
 const MAX_QUEUED_SCREEN: Duration = Duration::from_secs(2);
 
 /// A layer without a frame for this long has been stopped, in µs.
-const SILENT: u64 = 700_000;
+pub(super) const SILENT: u64 = 700_000;
 
 /// A frame of another layer that is this much older than the newest one is from a cache, in µs.
 const OLD: u64 = 100_000;
@@ -56,6 +56,9 @@ pub(super) struct Player {
     choice: LayerChoice,
     /// The bit/s at which queued packets leave, while the connection is congested.
     pace: Option<u64>,
+    /// Its layer fits only without the frames on which no other depends.
+    pub(super) skips_discardable: bool,
+    needs_key_frame: bool,
 }
 
 /// What a viewer gets of a video.
@@ -136,6 +139,8 @@ impl Player {
             position: None,
             choice: LayerChoice::of_viewer(),
             pace: None,
+            skips_discardable: false,
+            needs_key_frame: false,
         }
     }
 
@@ -207,8 +212,19 @@ impl Player {
             layer => layer,
         };
         let shown = self.position.filter(|_| wanted != PAUSED);
-        let shown = shown.map_or(wanted, |position| position.layer);
-        Layers { wanted, shown }
+        let is_starting =
+            wanted != PAUSED && self.lines.video.is_some() && self.view.starts_small();
+        Layers {
+            wanted,
+            shown: shown.map_or(if is_starting { STARTING } else { wanted }, |position| {
+                position.layer
+            }),
+        }
+    }
+
+    /// Whether a frame since the last call was unusable because an earlier one was not sent.
+    pub(super) fn take_key_frame_need(&mut self) -> bool {
+        std::mem::take(&mut self.needs_key_frame)
     }
 
     /// Notes a frame before the budget is divided. Returns whether it is the first of its kind after a pause.
@@ -273,6 +289,14 @@ impl Player {
                 false => stream.write_rtp(packet),
             }
         }
+        while !is_video && let Some((timestamp, payload)) = self.audio.poll_late() {
+            let age = Duration::from_secs(units.wrapping_sub(timestamp).into()) / rate.get();
+            let at = frame.at.checked_sub(age).unwrap_or(frame.at);
+            stream.write_rtp(
+                RtpWrite::new(own, sequences.next(line.mid), timestamp, at, payload)
+                    .nackable(false),
+            );
+        }
     }
 
     fn is_active(&self, kind: Kind, now: Instant) -> bool {
@@ -313,7 +337,8 @@ impl Player {
         let last = self.position.map_or(0, |position| position.time);
         let time = frame.time.max(last + 1);
         self.position = Some(Position { time, ..after });
-        Some(time)
+        self.needs_key_frame = false;
+        (!frame.is_discardable || !self.skips_discardable).then_some(time)
     }
 
     /// After a missing frame of its layer the viewer can use none before the next key frame.
@@ -323,6 +348,7 @@ impl Player {
             && position.next.is_none_or(|next| next < frame.number)
         {
             position.next = None;
+            self.needs_key_frame = !self.view.is_screen;
             dropped("undecodable", 1);
         }
     }

@@ -24,7 +24,7 @@ use str0m::{
 
 use self::peer::PeerState;
 use super::{
-    budget::{PAUSED, View},
+    budget::{PAUSED, STARTING, View},
     congestion::Feedback,
     downlink::Downlink,
     measurement::{Measured, Measurement},
@@ -142,7 +142,14 @@ impl Session {
 
     pub(super) fn add_player(&mut self, id: StreamId, player: Player) {
         self.downlink.players.insert(id, player);
-        self.layers.insert(id, Layers::default());
+        // Its feed may assume that, so the first review corrects it.
+        self.layers.insert(
+            id,
+            Layers {
+                wanted: 0,
+                shown: STARTING,
+            },
+        );
     }
 
     pub(super) fn add_receiver(&mut self, id: StreamId, receiver: Receiver) {
@@ -350,7 +357,15 @@ impl Session {
     }
 
     fn request_layers(&mut self) {
-        for ((id, player), before) in self.downlink.players.iter().zip(self.layers.values_mut()) {
+        for ((id, player), before) in self
+            .downlink
+            .players
+            .iter_mut()
+            .zip(self.layers.values_mut())
+        {
+            if player.take_key_frame_need() {
+                self.requests.push_back(Request::KeyFrame(*id));
+            }
             let layers = player.layers();
             if layers == *before {
                 continue;

@@ -18,10 +18,11 @@ use str0m::{
 use crate::{
     budget::View,
     frame::{Ladder, RtcFrame},
+    key_frames::KeyFrameRequests,
     offer::{Direction, Lines, accept},
     outbox::Outbox,
     player::Player,
-    session::Session,
+    session::{Request, Session},
     socket::Datagram,
 };
 
@@ -31,6 +32,8 @@ const STEP: Duration = Duration::from_millis(1);
 
 /// How much the bottleneck queues.
 const QUEUE: Duration = Duration::from_millis(200);
+
+const BACKBONE_RTT_MS: u64 = 200;
 
 /// A longer time between two frames is a freeze.
 const FREEZE_MS: u64 = 250;
@@ -54,6 +57,8 @@ struct Link {
     random: StdRng,
     busy_until: Instant,
     is_uplink_cut: bool,
+    /// The bottleneck drops packets without delaying others.
+    is_policer: bool,
     /// To the client, and from it.
     in_flight: [VecDeque<(Instant, Vec<u8>)>; 2],
 }
@@ -67,7 +72,11 @@ impl Link {
             }
             let micros = (datagram.len() + HEADERS) as u64 * 8_000_000 / self.bitrate;
             self.busy_until = self.busy_until.max(now) + Duration::from_micros(micros);
-            leaves = self.busy_until;
+            leaves = if self.is_policer {
+                now
+            } else {
+                self.busy_until
+            };
         } else if self.is_uplink_cut {
             return;
         }
@@ -100,6 +109,10 @@ struct Class {
     shown: (u64, bool),
     /// The sum of its pauses above [`FREEZE_MS`], in ms.
     frozen: u64,
+    /// The first stream's publisher, if it sends key frames on request, and when a request reaches it.
+    browser: Option<(KeyFrameRequests, Option<u64>)>,
+    /// Every other frame is discardable.
+    has_temporal_layers: bool,
 }
 
 /// What the client got in some time.
@@ -162,6 +175,7 @@ impl Class {
             random: StdRng::seed_from_u64(1),
             busy_until: now,
             is_uplink_cut: false,
+            is_policer: false,
             in_flight: Default::default(),
         };
         let mut class = Class {
@@ -178,6 +192,8 @@ impl Class {
             notices: Vec::new(),
             shown: (0, false),
             frozen: 0,
+            browser: (sources.len() == 1 && sources[0].0.1.len() > 1).then(Default::default),
+            has_temporal_layers: false,
         };
         class.run(4);
         class
@@ -261,8 +277,17 @@ impl Class {
             };
             self.session.receive(now, &datagram, &mut self.outbox);
         }
+        let key = self.requested_key_frame(now);
         for (id, (source, _)) in self.streams.iter().enumerate() {
-            for frame in frames(*source, id as u64, self.millis, now) {
+            for mut frame in frames(*source, id as u64, self.millis, key, now) {
+                if self.has_temporal_layers {
+                    frame.is_discardable = !frame.key && frame.number % 2 == 1;
+                    frame
+                        .ladder
+                        .rungs
+                        .iter_mut()
+                        .for_each(|it| it.discardable = it.bitrate * 25 / 55);
+                }
                 self.session.write(id as u32, &frame, now, &mut self.outbox);
             }
         }
@@ -281,6 +306,25 @@ impl Class {
         if self.client_timeout <= now {
             self.feed_client(now, Input::Timeout(now));
         }
+    }
+
+    /// Whether a browser's frame at this time is a key frame.
+    fn requested_key_frame(&mut self, now: Instant) -> Option<bool> {
+        let (requests, arrival) = self
+            .browser
+            .as_mut()
+            .filter(|_| self.millis.is_multiple_of(40))?;
+        while let Some(request) = self.session.poll_request() {
+            if request == Request::KeyFrame(0) {
+                arrival.get_or_insert(self.millis + BACKBONE_RTT_MS);
+            }
+        }
+        if arrival.take_if(|at| *at <= self.millis).is_some() {
+            requests.need();
+        }
+        let key = requests.poll(now);
+        requests.frame(now, key, true);
+        Some(key)
     }
 
     fn feed_client(&mut self, now: Instant, input: Input<'_>) {
@@ -315,14 +359,21 @@ impl Class {
     }
 }
 
-/// Audio holds its time, and video its layer. Every 2 s there is a key frame of six times the usual size.
-fn frames((audio, layers): Source, id: u64, millis: u64, now: Instant) -> Vec<RtcFrame> {
+/// Audio holds its time, and video its layer. A key frame has six times the usual size, and by default comes every 2 s.
+fn frames(
+    (audio, layers): Source,
+    id: u64,
+    millis: u64,
+    key: Option<bool>,
+    now: Instant,
+) -> Vec<RtcFrame> {
     let phase = millis + id * 167;
     let frame = |kind, layer, key, payloads| RtcFrame {
         number: phase / 40,
         kind,
         layer,
         is_vp8: false,
+        is_discardable: false,
         generation: 1,
         key,
         time: millis * 1_000,
@@ -342,7 +393,7 @@ fn frames((audio, layers): Source, id: u64, millis: u64, now: Instant) -> Vec<Rt
         .enumerate()
         .filter(|_| phase.is_multiple_of(40))
     {
-        let key = phase.is_multiple_of(2_000);
+        let key = key.unwrap_or(phase.is_multiple_of(2_000));
         let size = *bitrate as usize / 4 / 55 * if key { 6 } else { 1 };
         let mut unit = vec![0, 0, 0, 1, if key { 0x65 } else { 0x41 }, 0x80];
         unit.resize(size, layer as u8 + 1);
@@ -440,13 +491,78 @@ fn random_loss_is_repaired_and_pauses_no_video() {
 }
 
 #[test]
+fn random_loss_keeps_the_resolution_and_a_policer_lowers_it() {
+    for (source, loss) in [(SMALL_CAMERA, 0.15), (BROWSER, 0.05), (BROWSER, 0.15)] {
+        let mut class = Class::of(source, 120);
+        class.link.loss = loss;
+        class.run(15);
+        assert_eq!(class.run(15).video[0].1, Some(0), "{loss}");
+    }
+    for loss in [0.0, 0.04] {
+        let mut class = Class::of(BROWSER, 60);
+        (class.link.bitrate, class.link.is_policer, class.link.loss) = (1_300_000, true, loss);
+        class.run(15);
+        let received = class.run(30);
+        assert!(
+            received.audio >= 0.98 && received.video[0].1 > Some(0),
+            "{received:?}"
+        );
+    }
+}
+
+#[test]
+fn video_with_temporal_layers_halves_its_frame_rate_before_it_pauses() {
+    let mut class = Class::of((32_000, &[(1_000_000, 720)]), 60);
+    (class.link.bitrate, class.has_temporal_layers) = (950_000, true);
+    class.run(10);
+    let narrow = class.run(20);
+    assert!(
+        narrow.audio >= 0.98 && narrow.video[0].0 >= 0.45,
+        "{narrow:?}"
+    );
+    class.link.bitrate = 5_000_000;
+    class.run(6);
+    assert!(class.run(4).video[0].0 >= 0.95);
+}
+
+#[test]
+fn a_browsers_video_resumes_within_two_seconds_after_a_tunnel() {
+    let waits = [3, 6, 10, 13, 17, 21, 29, 42].map(|steps| {
+        let mut class = Class::of(SMALL_CAMERA, 60);
+        class.follow(&vec![50_000; steps]);
+        let (_, frozen) = class.follow(&[1_000_000; 30]);
+        (frozen * 6_000.0) as u64
+    });
+    assert!(waits.iter().all(|ms| *ms <= 2_000), "{waits:?}");
+}
+
+#[test]
+fn a_viewer_begins_with_the_small_layer_unless_that_has_stopped() {
+    let mut recent = crate::recent::Recent::default();
+    let mut begins_after = |millis: std::ops::Range<u64>, layers| {
+        let all =
+            millis.flat_map(|at| frames((0, &BROWSER.1[..layers]), 0, at, None, Instant::now()));
+        all.for_each(|frame| recent.push(&frame.into()));
+        let frames = recent.frames(2, 0);
+        frames
+            .first()
+            .map(|first| (first.key, first.layer, frames.len()))
+    };
+    assert_eq!(begins_after(1_000..2_000, 3), None);
+    assert_eq!(begins_after(2_000..2_400, 3), Some((true, 2, 10)));
+    assert_eq!(begins_after(2_400..3_600, 1), Some((true, 0, 40)));
+}
+
+#[test]
 fn a_longer_path_is_not_taken_for_a_queue() {
-    let mut class = Class::of(OBS, 20);
-    (class.link.delay, class.link.loss) = (Duration::from_millis(70), 0.15);
-    class.run(8);
-    let received = class.run(10);
-    assert!(received.audio >= 0.99, "{received:?}");
-    assert!(!class.notices.last().is_some_and(|it| it.contains("paused")));
+    for source in [OBS, SMALL_CAMERA] {
+        let mut class = Class::of(source, 20);
+        (class.link.delay, class.link.loss) = (Duration::from_millis(70), 0.15);
+        class.run(8);
+        let received = class.run(10);
+        assert!(received.audio >= 0.99, "{received:?}");
+        assert!(!class.notices.last().is_some_and(|it| it.contains("paused")));
+    }
 }
 
 #[test]

@@ -350,7 +350,7 @@ impl Worker {
         let Some(viewer) = running.and_then(|running| running.viewer(stream)) else {
             return;
         };
-        for frame in catch_up(&viewer.feed().recent()) {
+        for frame in catch_up(&viewer.recent()) {
             self.with(id, |session, outbox| {
                 session.write(stream, &frame, now, outbox)
             });

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Invalid, VideoConfig, check_size};
+use crate::bits::BitReader;
 
 /// After the frame tag of a key frame (§9.1).
 const START_CODE: [u8; 3] = [0x9d, 0x01, 0x2a];
@@ -20,6 +21,65 @@ pub struct Config {
 pub fn config_of(frame: &[u8]) -> Option<&[u8]> {
     let record = frame.get(FRAME_TAG..FRAME_TAG + RECORD)?;
     (frame[0] & 1 == 0 && record.starts_with(&START_CODE)).then_some(record)
+}
+
+/// Whether an inter frame's header (§19.2) changes no reference frame, segment map or probability.
+fn keeps_decoder_state(frame: &[u8]) -> Option<bool> {
+    let [tag, _, _, first, rest @ ..] = frame else {
+        return None;
+    };
+    let mut header = Literals {
+        bits: BitReader::new(rest),
+        range: 255,
+        value: (*first).into(),
+    };
+    let is_key = tag & 1 == 0;
+    if is_key || *first == 255 || (header.read(1)? == 1 && header.read(2)? != 0) {
+        return Some(false);
+    }
+    // The loop filter, and its adjustments, which an error-resilient encoder repeats in each frame.
+    header.read(10)?;
+    if header.read(1)? == 1 && header.read(1)? == 1 {
+        header.skip_optional(8, 7)?;
+    }
+    // The partitions and the quantizer.
+    header.read(9)?;
+    header.skip_optional(5, 5)?;
+    // Two refreshes, two copies, two sign biases, and the refreshes of the probabilities and of the last frame.
+    Some(header.read(10)? & !0b1100 == 0)
+}
+
+/// The boolean decoder (§7) for bits with even probabilities.
+struct Literals<'a> {
+    bits: BitReader<'a>,
+    range: u32,
+    value: u32,
+}
+
+impl Literals<'_> {
+    fn read(&mut self, count: u32) -> Option<u32> {
+        (0..count).try_fold(0, |literal, _| {
+            let split = self.range.div_ceil(2);
+            let is_set = self.value >= split;
+            (self.range, self.value) = if is_set {
+                (self.range - split, self.value - split)
+            } else {
+                (split, self.value)
+            };
+            while self.range < 128 {
+                (self.range, self.value) = (self.range << 1, self.value << 1 | self.bits.bit()?);
+            }
+            Some(literal << 1 | u32::from(is_set))
+        })
+    }
+
+    /// Skips fields that follow a flag if it is set.
+    fn skip_optional(&mut self, fields: u32, bits: u32) -> Option<()> {
+        (0..fields).try_for_each(|_| {
+            let is_set = self.read(1)?;
+            self.read(is_set * bits).map(drop)
+        })
+    }
 }
 
 impl Config {
@@ -61,8 +121,8 @@ impl VideoConfig for Config {
         None
     }
 
-    fn is_discardable(&self, _: &[u8]) -> bool {
-        false
+    fn is_discardable(&self, frame: &[u8]) -> bool {
+        keeps_decoder_state(frame) == Some(true)
     }
 
     fn has_picture(&self, _: &[u8]) -> bool {
@@ -77,6 +137,21 @@ impl VideoConfig for Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The first bytes of libvpx's frames with three temporal layers.
+    #[test]
+    fn only_the_highest_temporal_layer_is_discardable() {
+        let frames = [
+            b"\x70\x42\x00\x9d\x01\x2a\xa0\x00\x5a\x00\x39\x07\x00\x00\x1c\x24\x0c\x2c\x2c",
+            b"\x51\x0d\x00\x0e\x1c\x24\x0c\x2c\x2c\x44\xcc\x24\x41\x5c\x00\x06\xb7\x25\x7c",
+            b"\xd1\x10\x00\x0b\x1c\x24\x0c\x2c\x2c\x44\xcc\x24\x41\x5c\x10\x1b\x2f\xa6\x54",
+            b"\xd1\x0b\x00\x15\x1c\x24\x0c\x2c\x2c\x44\xcc\x24\x41\x68\x00\x06\xc5\x5a\x59",
+            b"\x11\x20\x00\xe3\xd2\xcf\xa8\xc0\x0f\xaf\x10\x4f\x4f\xb1\x0a\x2f\xe0\x5b\x40",
+        ];
+        let kept = frames.map(|it| keeps_decoder_state(it));
+        assert_eq!(kept, [false, true, false, true, false].map(Some));
+        assert_eq!(keeps_decoder_state(&frames[1][..9]), None);
+    }
 
     #[test]
     fn only_a_key_frame_has_a_config() {

@@ -3,6 +3,7 @@
 import { REQUEST_ROUND_TRIPS, requestTimeout, rtt } from "../rtt.js";
 import { type Cancel, every } from "../timers.js";
 import { iceServersOf, relayIfBlocked, rtcConfiguration } from "./ice.js";
+import { JitterBuffer } from "./jitter-buffer.js";
 import { edgeOf, end, offer, restart, update, withAudioNack, withFragment, withStereo, type Refusal, type Session, type StreamsResponse } from "./signalling.js";
 
 /** How often received bytes are read, and after how long without any the session is silent. Backbones reroute within 300 ms. */
@@ -33,6 +34,9 @@ export interface Declaration {
   notice?(notice: Notice): void;
 }
 
+/** The sessions in which this page publishes. */
+const publishing = new Set<Peer>();
+
 export class Peer {
   /** What the edge sends. */
   readonly received = new MediaStream();
@@ -52,6 +56,7 @@ export class Peer {
   /** The sum of the round trips that ICE has measured, in s. It changes with each new one. */
   private roundTrips = 0;
   private readonly stopChecks: Cancel;
+  private readonly jitterBuffer = new JitterBuffer();
 
   /**
    * A viewer's session works while media arrives; a publisher's while anything does, because the edge reports several
@@ -152,6 +157,7 @@ export class Peer {
   close(): void {
     if (this.stop.signal.aborted) return;
     this.stopChecks();
+    publishing.delete(this);
     if (this.session) end(fetch, this.session, this.token);
     this.stop.abort();
     this.connection.onconnectionstatechange = null;
@@ -174,6 +180,15 @@ export class Peer {
     this.events.silent();
   }
 
+  private adjustBuffer(stats: RTCStatsReport): void {
+    if (this.isPublishing()) publishing.add(this);
+    else publishing.delete(this);
+    const ms = this.jitterBuffer.update(performance.now(), stats, publishing.size > 0);
+    // Chromium before 124 has only the second name.
+    const [name, value] = "jitterBufferTarget" in RTCRtpReceiver.prototype ? ["jitterBufferTarget", ms] : ["playoutDelayHint", ms / 1_000];
+    for (const receiver of this.connection.getReceivers()) if ((Reflect.get(receiver, name) ?? 0) !== value) Reflect.set(receiver, name, value);
+  }
+
   private async check(): Promise<void> {
     if (this.connection.connectionState === "new" || this.connection.connectionState === "connecting") return;
     let bytes = 0;
@@ -185,6 +200,7 @@ export class Peer {
       if (report.type === "candidate-pair" && report.nominated && report.state === "succeeded") pair = report;
     }
     if (this.stop.signal.aborted) return;
+    this.adjustBuffer(this.stats);
     if (pair?.currentRoundTripTime && pair.totalRoundTripTime !== this.roundTrips) rtt.sample(pair.currentRoundTripTime * 1_000);
     this.roundTrips = pair?.totalRoundTripTime ?? 0;
     // Less after an ICE restart, which begins with new pairs.

@@ -1,0 +1,44 @@
+//! Each layer's video since its newest key frame, with which a new viewer begins. Pure.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use crate::{frame::RtcFrame, player::SILENT};
+
+/// The most bytes of a layer. Beyond it new viewers wait for the next key frame.
+const MAX_BYTES: usize = 16 << 20;
+
+/// Frames and their bytes, by layer.
+#[derive(Debug, Default)]
+pub(super) struct Recent(BTreeMap<usize, (Vec<Arc<RtcFrame>>, usize)>);
+
+impl Recent {
+    pub(super) fn push(&mut self, frame: &Arc<RtcFrame>) {
+        if frame.key {
+            self.0.insert(frame.layer, Default::default());
+        }
+        if let Some((frames, bytes)) = self.0.get_mut(&frame.layer) {
+            frames.push(frame.clone());
+            *bytes += frame.size();
+            if *bytes > MAX_BYTES {
+                self.0.remove(&frame.layer);
+            }
+        }
+    }
+
+    /// Forgets the layers that no longer arrive.
+    pub(super) fn retain(&mut self, arrives: impl Fn(&usize) -> bool) {
+        self.0.retain(|layer, _| arrives(layer));
+    }
+
+    /// Those of the `preferred` layer, unless it lags behind the `largest`.
+    pub(super) fn frames(&self, preferred: usize, largest: usize) -> Vec<Arc<RtcFrame>> {
+        let of = |layer| self.0.get(&layer).map_or(&[][..], |(frames, _)| frames);
+        let end = |layer, lag| of(layer).last().map(|it| (it.generation, it.time + lag));
+        of(if end(preferred, SILENT) >= end(largest, 0) {
+            preferred
+        } else {
+            largest
+        })
+        .to_vec()
+    }
+}
