@@ -180,6 +180,9 @@ pub struct NodeStatus {
     pub cpu_percent: Option<u32>,
     /// How its streams arrived in the last minute. Null for a relay, and for an older edge.
     pub delivery: Option<Playtimes>,
+    /// What players have reported to it in the last 24 hours, by transport.
+    #[serde(default)]
+    pub views: Vec<Views>,
     /// The use of its shared limits, which `GET /limits` shows.
     #[serde(skip)]
     pub limits: Vec<crate::LimitUsage>,
@@ -196,6 +199,19 @@ pub struct Playtimes {
     pub video_ms: u64,
     /// The part that arrived within its room's deadline.
     pub video_on_time_ms: u64,
+}
+
+/// The views that began with one transport. A view is one player's playback of one stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Views {
+    /// `webrtc`, `mp4` or `hls`.
+    pub transport: String,
+    /// Their number.
+    pub views: u64,
+    /// Those that played within 1 s.
+    pub fast_starts: u64,
+    /// Those that have stalled at least once, including views that began earlier or at another edge.
+    pub stalled: u64,
 }
 
 /// The load from an edge's users, by which new users are steered.

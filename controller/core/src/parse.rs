@@ -194,6 +194,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
                     .collect(),
                 load: status.load.map(edge_load),
                 cpu_percent: status.cpu_percent,
+                views: status.delivery.as_ref().map(views).unwrap_or_default(),
                 delivery: status.delivery.map(delivery),
                 limits: Vec::from_iter(status.limits.into_iter().take(MAX_LIMITS).map(limit_use)),
             };
@@ -211,6 +212,17 @@ fn limit_use(mut usage: control::LimitUse) -> longspan_api::LimitUsage {
     usage.name = printable(&usage.name, MAX_TEXT);
     usage.largest_tenant = printable(&usage.largest_tenant, MAX_TEXT);
     longspan_api::LimitUsage::shared(usage, None)
+}
+
+fn views(delivery: &control::Delivery) -> Vec<longspan_api::Views> {
+    const MAX_TRANSPORTS: usize = 8;
+    let all = delivery.views.iter().take(MAX_TRANSPORTS);
+    Vec::from_iter(all.map(|it| longspan_api::Views {
+        transport: printable(&it.transport, MAX_TEXT),
+        views: it.views,
+        fast_starts: it.fast_starts.min(it.views),
+        stalled: it.stalled,
+    }))
 }
 
 fn delivery(times: control::Delivery) -> longspan_api::Playtimes {

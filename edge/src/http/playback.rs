@@ -86,7 +86,8 @@ pub(super) async fn probe(
 ///
 /// For `longspan room why`; the client library sends it. The body is a JSON object, whatever its content type, with the
 /// counts since the last report: `span_ms`, `stalls`, `stalled_ms`, `frames`, `dropped_frames` and `moves` (to another
-/// edge), and with `transport` (`webrtc`, `mp4` or `hls`) and `rtt_ms`. All are optional.
+/// edge), and with `transport` (`webrtc`, `mp4` or `hls`) and `rtt_ms`. The object `view` has the `transport` with which
+/// playback began, and once each `start_ms` and `first_stall` (true). All are optional.
 #[utoipa::path(post, path = "/playback/{room}/{stream}", operation_id = "report_playback", tag = "media",
     params(
         ("room" = String, Path, description = "Room name"),

@@ -47,6 +47,18 @@ pub(crate) fn describe() {
         "Playing time of the streams that are watched at this edge, by kind (audio, video) and result (on_time: within the room's deadline; late; lost: dropped, refused or unreachable)"
     );
     describe_counter!(
+        "longspan_views_total",
+        "Playbacks of a stream that players have reported, by the transport with which they began (webrtc, mp4, hls)"
+    );
+    describe_counter!(
+        "longspan_views_fast_start_total",
+        "Views that played within 1 s, by transport"
+    );
+    describe_counter!(
+        "longspan_views_stalled_total",
+        "Views whose video has stood still for more than 1.5 s or was paused for lack of bandwidth, by transport"
+    );
+    describe_counter!(
         "longspan_video_pauses_total",
         "Times that a slow viewer's video was paused to keep its audio, by protocol"
     );

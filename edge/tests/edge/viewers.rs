@@ -142,6 +142,17 @@ async fn a_bandwidth_probe_has_the_requested_size_up_to_a_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_audience_is_offered_webrtc_below_the_cpu_limit() {
+    for (percent, is_preferred) in [(0, false), (u32::MAX, true)] {
+        let mut limits = Limits::default();
+        limits.streams.webrtc_audience_cpu_percent = percent;
+        let backbone = Backbone::with(true, limits).await;
+        let room = get(&backbone, "/rooms/math").await.json();
+        assert_eq!(room["prefers_webrtc"], is_preferred);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_head_request_for_a_live_file_has_no_content_length() {
     let backbone = with_lesson(Limits::default()).await;
     for file in ["teacher.flv", "teacher.mp4"] {

@@ -31,7 +31,7 @@ pub(super) fn status(shared: &Shared) -> NodeStatus {
         warnings: shared.warnings(),
         load: shared.load.lock().clone(),
         cpu_percent: *shared.cpu_percent.lock(),
-        delivery: *shared.delivery.lock(),
+        delivery: shared.delivery.lock().clone(),
         limits: shared.pools.report(),
     }
 }

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { PlaybackCounts } from "../dist/media/playback-report.js";
+import { PlaybackCounts, ViewFacts } from "../dist/media/playback-report.js";
 
 function play(counts, from, to, every = 40) { for (let now = from; now <= to; now += every) counts.frame(now, 0); }
 
@@ -32,4 +32,25 @@ test("a hidden page does not freeze", () => {
   counts.pause(1_010);
   play(counts, 20_000, 21_000);
   assert.equal(counts.due(21_000), null);
+});
+
+test("a view's start and first stall are each reported until an edge has them, under its first transport", () => {
+  const view = new ViewFacts(100);
+  view.started(900, "webrtc");
+  view.started(3_000, "mp4");
+  for (const expected of [{ start_ms: 800 }, { first_stall: true }]) {
+    view.due(10_000, "mp4");
+    const report = view.due(20_000, "mp4");
+    assert.deepEqual(report, { transport: "webrtc", ...expected });
+    view.sent(report);
+    assert.equal(view.due(30_000, "mp4"), undefined);
+    view.stalled();
+  }
+  assert.equal(view.due(40_000, "mp4"), undefined);
+});
+
+test("a view that shows nothing is a slow start, unless it is closed at once", () => {
+  const view = new ViewFacts(0);
+  assert.equal(view.due(500, "hls"), undefined);
+  assert.deepEqual(view.due(10_000, "hls"), { transport: "hls", start_ms: 10_000 });
 });

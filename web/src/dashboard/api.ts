@@ -23,6 +23,7 @@ export interface Node extends NodeInfo {
     subscriptions: number; tracks: number; relays: number; edges: number;
     /** Nodes before 0.3.0 report their CPU only in `load`, which relays lack. */
     cpu_percent?: number | null; load: { cpu_percent: number; bps: number } | null;
+    views?: { transport: string; views: number; fast_starts: number; stalled: number }[];
   } | null;
   edges: number; rooms: number; members: number; viewers: number; publishers: number;
   groups: { group: string; role: string }[]; leads: number;

@@ -14,9 +14,10 @@ import { HistoryPanel, isHistory } from "./history-panel";
 import { LinkChart } from "./link-chart";
 import { isLive, list, type ListName } from "./lists";
 import { WorldMap } from "./map";
+import { playback, type Playback } from "./playback";
 import { problems } from "./problems";
 import { forLink, forNode, forOverrides, overridesOf, type Request } from "./requests";
-import { clock, preferred, setLanguage, t, type Key, type Language } from "./text";
+import { clock, percent, preferred, setLanguage, t, type Key, type Language } from "./text";
 import { choose, mark, type View } from "./view";
 
 const REFRESH_MS = 2_000;
@@ -59,6 +60,14 @@ function start(): void {
   const history = new HistoryPanel(() => api, (name) => tabs.show(`tab-${name}`));
   const language = el<HTMLSelectElement>("language");
 
+  function drawPlayback(): void {
+    const text = ({ name, views, smooth, fast }: Playback) => t("playback", name, percent(smooth), percent(fast), views);
+    const all = playback(view.nodes, () => t("lastDay")).map(text);
+    el("playback").hidden = all.length === 0;
+    el("playback-all").textContent = all.join();
+    update(el("playback-parts"), playback(view.nodes, (region, transport) => `${region}, ${transport}`).map((it) => h("li", {}, text(it))));
+  }
+
   function draw(): void {
     el("loading").hidden = !api || lastAnswer !== null;
     el("main-part").hidden = !api || lastAnswer === null;
@@ -74,6 +83,7 @@ function start(): void {
     const count = found.length > 0 ? `(${found.length})` : "";
     if (el("count").textContent !== count) el("count").textContent = count;
     document.title = `${count} Longspan`.trim();
+    drawPlayback();
     map.show(view);
     const chosen = details(view);
     el("details").classList.toggle("empty", !chosen);

@@ -53,6 +53,7 @@ impl Deliveries {
             audio_on_time_ms: sum(0, 1),
             video_ms: sum(1, 3),
             video_on_time_ms: sum(1, 1),
+            views: Vec::new(),
         }
     }
 }
@@ -78,6 +79,7 @@ mod tests {
             audio_on_time_ms: 20_000,
             video_ms: 20_000,
             video_on_time_ms: 14_000,
+            views: Vec::new(),
         };
         assert_eq!(deliveries.recent(), expected);
         deliveries.add([].into_iter());

@@ -6,6 +6,7 @@ mod delivery;
 mod feed;
 mod player;
 mod session;
+mod views;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -43,6 +44,7 @@ pub struct Quality {
     feeds: Mutex<Vec<Arc<FeedLog>>>,
     players: Mutex<player::Reports>,
     deliveries: Mutex<Deliveries>,
+    views: Mutex<views::ViewCounts>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -115,7 +117,9 @@ impl Quality {
     }
 
     pub(crate) fn add_report(&self, permit: Permit, report: PlayerReport) {
-        self.players.lock().add(permit, report);
+        if self.players.lock().add(permit, &report) {
+            self.views.lock().add(now_ms(), &report.view);
+        }
     }
 
     /// A log for a reader, until it is dropped.
@@ -128,9 +132,12 @@ impl Quality {
         log
     }
 
-    /// How streams have arrived in the last minute of rows.
+    /// How streams have arrived in the last minute of rows, and how they have played in the last day.
     pub fn delivery(&self) -> Delivery {
-        self.deliveries.lock().recent()
+        Delivery {
+            views: self.views.lock().recent(now_ms()),
+            ..self.deliveries.lock().recent()
+        }
     }
 
     /// The rows of the `span_ms` before the Unix time `at_ms`, which is the time since the last call.

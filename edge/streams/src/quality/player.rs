@@ -7,6 +7,7 @@ use longspan_proto::ids::RoomName;
 use longspan_telemetry::{Body, Player, Row};
 use serde::Deserialize;
 
+use super::views::ViewReport;
 use crate::permit::Permit;
 
 /// Identities whose reports wait for the next batch of rows, and the reports of each. Further ones are ignored.
@@ -27,6 +28,12 @@ pub struct PlayerReport {
     dropped_frames: u32,
     moves: u32,
     rtt_ms: Option<u32>,
+    pub(super) view: ViewReport,
+}
+
+/// The transport of this name, if there is one.
+pub(super) fn transport(name: &str) -> Option<&'static str> {
+    ["webrtc", "mp4", "hls"].into_iter().find(|it| *it == name)
 }
 
 #[derive(Default)]
@@ -37,17 +44,14 @@ impl Reports {
         std::mem::take(&mut self.0).into_values().flatten()
     }
 
-    /// Keeps the report of a viewer.
-    pub fn add(&mut self, permit: Permit, report: PlayerReport) {
+    /// Keeps the report of a viewer. Returns whether it is within the limits.
+    pub fn add(&mut self, permit: Permit, report: &PlayerReport) -> bool {
         let Permit { access, stream, .. } = permit;
         let span_ms = report.span_ms.min(MAX_SPAN_MS);
-        let transport = ["webrtc", "mp4", "hls"]
-            .into_iter()
-            .find(|it| *it == report.transport);
         let player = Body::Player(Player {
             member: access.identity.clone(),
             stream: stream.map(|it| it.to_string()).unwrap_or_default(),
-            transport: transport.unwrap_or_default().to_owned(),
+            transport: transport(&report.transport).unwrap_or_default().to_owned(),
             stalls: report.stalls,
             stalled_ms: report.stalled_ms.min(span_ms),
             frames: report.frames,
@@ -57,9 +61,12 @@ impl Reports {
         });
         let row = Row::new(unix_ms(), span_ms.into(), Some(&access.room), player);
         let members = &mut self.0;
-        if members.len() < MAX_MEMBERS {
-            let reports = members.entry((access.room, access.identity)).or_default();
-            reports.extend((reports.len() < MAX_REPORTS).then_some(row));
+        if members.len() >= MAX_MEMBERS {
+            return false;
         }
+        let reports = members.entry((access.room, access.identity)).or_default();
+        let has_room = reports.len() < MAX_REPORTS;
+        reports.extend(has_room.then_some(row));
+        has_room
     }
 }

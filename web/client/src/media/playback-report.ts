@@ -1,4 +1,5 @@
-// What only the player knows, for `longspan room why`: freezes, dropped frames, and moves to another edge. Pure: the time is an argument.
+// What only the player knows, for `longspan room why` and the metrics: its start, freezes, dropped frames, and moves to another edge.
+// Pure: the time is an argument.
 
 /** A longer time between two frames is a freeze. An unchanged screen has a frame about once a second. */
 const FREEZE_MS = 1_500;
@@ -36,12 +37,12 @@ export class PlaybackCounts {
   /** Playback has moved to another edge. */
   moved(): void { this.counts.moves++; }
 
-  /** The report that is due, if any. Its counts stay until it is `sent`. */
-  due(now: number): Report | null {
+  /** The report that is due or wanted, if any. Its counts stay until it is `sent`. */
+  due(now: number, isWanted = false): Report | null {
     this.count(now);
     const isWrong = this.counts.stalled_ms > 0 || this.counts.moves > 0;
     if (!isWrong) this.fineUntil = this.lastFrame ?? now;
-    if (!isWrong && (now - this.since < QUIET_MS || this.counts.frames === 0)) return null;
+    if (!isWrong && !isWanted && (now - this.since < QUIET_MS || this.counts.frames === 0)) return null;
     // The span tells when the freeze was.
     return { ...this.counts, span_ms: Math.round(now - (isWrong ? this.fineUntil : this.since)) };
   }
@@ -58,6 +59,33 @@ export class PlaybackCounts {
     this.counts.stalled_ms += Math.round(now - (this.countedUntil ?? this.lastFrame));
     this.countedUntil = now;
   }
+}
+
+/** What is reported once for each view, under the transport with which it began. */
+export interface ViewReport { transport: string; start_ms?: number; first_stall?: true }
+
+/** A view that has shown nothing for this long is reported as a slow start. */
+const NO_START_MS = 5_000;
+
+export class ViewFacts {
+  private start: { transport: string; start_ms: number } | null = null;
+  private hasStalled = false;
+  private reported: Partial<ViewReport> = {};
+
+  constructor(private readonly opened: number) {}
+
+  started(now: number, transport: string): void { this.start ??= { transport, start_ms: Math.round(now - this.opened) }; }
+  stalled(): void { this.hasStalled = true; }
+
+  /** What no edge has been `sent` yet. `wanted`: the transport that is being tried. */
+  due(now: number, wanted: string | undefined): ViewReport | undefined {
+    if (wanted && now - this.opened >= NO_START_MS) this.started(now, wanted);
+    const [isNew, isStallNew] = [this.reported.start_ms === undefined, this.hasStalled && !this.reported.first_stall];
+    if (!this.start || (!isNew && !isStallNew)) return undefined;
+    return { transport: this.start.transport, ...(isNew && this.start), ...(isStallNew && { first_stall: true }) };
+  }
+
+  sent(report: ViewReport | undefined): void { this.reported = { ...this.reported, ...report }; }
 }
 
 const none = () => ({ stalls: 0, stalled_ms: 0, frames: 0, dropped_frames: 0, moves: 0 });

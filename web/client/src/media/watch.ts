@@ -12,7 +12,7 @@ import { HlsCdn } from "./hls-cdn.js";
 import { httpOf } from "./hls-edges.js";
 import { HlsJsPlayback } from "./hls-js.js";
 import { HlsPlayback, playsHls, StreamPlayback, type Throughput } from "./playback.js";
-import { PlaybackCounts } from "./playback-report.js";
+import { PlaybackCounts, ViewFacts } from "./playback-report.js";
 import { Player } from "./player.js";
 import { type Quality, QualityMeter, RtcSampler, SAMPLE_MS } from "./quality.js";
 import { AUDIO_ONLY, MAIN } from "./rendition-choice.js";
@@ -128,6 +128,7 @@ export class Viewer extends Emitter<WatchEvent> {
   /** The layers above each other: the newest one shown is on top. */
   private layers = 0;
   private readonly counts = new PlaybackCounts(performance.now());
+  private readonly view = new ViewFacts(performance.now());
   private readonly stopReports = every(REPORT_MS, () => void this.sendReport());
   /** Edges of an older release, which accept no reports. */
   private readonly withoutReports = new Set<string>();
@@ -279,6 +280,7 @@ export class Viewer extends Emitter<WatchEvent> {
   private reportVideo(): void {
     const transport = this.transport ?? this.choice.running[0];
     const paused = this.isAudioOnly ? "user" : transport && this.starved.has(transport) ? "bandwidth" : null;
+    if (paused === "bandwidth") this.view.stalled();
     if (paused !== this.videoPaused) this.emit({ type: "video", paused: this.videoPaused = paused });
   }
 
@@ -323,6 +325,7 @@ export class Viewer extends Emitter<WatchEvent> {
 
   private shown(transport: Transport): void {
     const isNew = this.transport !== transport;
+    this.view.started(performance.now(), transport);
     this.transport = transport;
     this.phase = "playing";
     this.errors.delete(transport);
@@ -387,12 +390,15 @@ export class Viewer extends Emitter<WatchEvent> {
   }
 
   private async sendReport(): Promise<void> {
-    const [now, edge] = [performance.now(), this.url];
-    const report = this.counts.due(now);
-    if (!report || edge === null || this.withoutReports.has(edge) || this.refusal) return;
+    const [now, edge] = [performance.now(), this.url ?? this.urls[0]];
+    const counted = this.counts.due(now);
+    if (counted?.stalls) this.view.stalled();
+    const view = this.view.due(now, this.choice.running[0]);
+    const report = counted ?? (view && this.counts.due(now, true));
+    if (!report || edge === undefined || this.withoutReports.has(edge) || this.refusal) return;
     const { room, stream } = this.options;
     // As plain text it needs no preflight request.
-    const body = JSON.stringify({ ...report, transport: this.transport ?? "", rtt_ms: this.reportRtt });
+    const body = JSON.stringify({ ...report, transport: this.transport ?? "", rtt_ms: this.reportRtt, view });
     try {
       const url = await this.address(edge, `playback/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`);
       const began = performance.now();
@@ -400,6 +406,7 @@ export class Viewer extends Emitter<WatchEvent> {
       this.reportRtt = Math.round(performance.now() - began);
       if (status === 404) this.withoutReports.add(edge);
       this.counts.sent(now, report);
+      this.view.sent(view);
     } catch {
       // The next report has these counts too.
     }

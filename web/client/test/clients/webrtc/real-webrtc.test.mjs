@@ -27,4 +27,10 @@ test("a camera goes on over another network, and at another edge when its own is
   await arrives(640);
   await page.eval("publisher.media.getVideoTracks()[0].applyConstraints({ width: 400, height: 224 })");
   await arrives(400);
+
+  await page.eval("viewer.close(), watch(), 1");
+  await plays(page);
+  await page.eval("viewer.close(), 1");
+  const views = () => JSON.parse(backbone.longspan("node", "ls", "-o", "json")).flatMap(({ status }) => status?.views ?? []);
+  await within("the controller knows of a view", () => views().some((it) => it.views > 0));
 });
