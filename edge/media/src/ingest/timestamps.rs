@@ -35,7 +35,7 @@ struct Track {
     /// The latest result.
     last: u64,
     /// `last` is that of an inserted frame. A publisher that resumes before it gets a new offset, however small
-    /// the difference: otherwise only one of its tracks would be moved behind the inserted frames.
+    /// the difference. The first track to resume decides that for both.
     is_filled: bool,
 }
 
@@ -51,20 +51,32 @@ impl Timestamps {
         let Some(newest) = own.into_iter().chain(other).map(|track| track.last).max() else {
             return self.update(kind, 0, place(0));
         };
+        let is_first_to_resume =
+            own.is_some_and(|own| own.is_filled) && other.is_none_or(|other| other.is_filled);
         let continues = |track: &Track| {
             let time = place(track.offset);
-            let disorder = if track.is_filled { 0 } else { MAX_DISORDER };
+            let disorder = if is_first_to_resume { 0 } else { MAX_DISORDER };
             time + disorder >= track.last && time <= newest + elapsed + MAX_ADVANCE
         };
         let changed_too = |other: &Track| {
             let changed = own.is_none_or(|own| own.offset != other.offset);
-            changed && place(other.offset).abs_diff(newest) <= MAX_TRACK_OFFSET
+            changed
+                && !is_first_to_resume
+                && place(other.offset).abs_diff(newest) <= MAX_TRACK_OFFSET
         };
+        // The other track was moved behind inserted frames while this one paused.
+        let moved = own.zip(other).and_then(|(own, Track { offset, .. })| {
+            (own.is_filled && own.offset < offset).then_some(Track { offset, ..own })
+        });
         let own = match kind {
             Kind::Audio => own.map(|own| self.after_pause(own, place(own.offset))),
             Kind::Video => own,
         };
-        let known = own.filter(continues).or(other.filter(changed_too));
+        let known = moved
+            .into_iter()
+            .chain(own)
+            .find(continues)
+            .or(other.filter(changed_too));
         let offset = known.map_or_else(
             || ((newest + SPLICE_GAP) as i64).wrapping_sub(timestamp),
             |track| track.offset,
@@ -152,6 +164,23 @@ mod tests {
             timestamps.map(*kind, i64::from(*timestamp) * 1_000, 0) / 1_000
         };
         samples.iter().map(map).collect()
+    }
+
+    #[test]
+    fn a_track_that_returns_after_a_stall_moves_with_the_other() {
+        for first in Kind::ALL {
+            let mut timestamps = Timestamps::default();
+            for kind in Kind::ALL {
+                timestamps.map(kind, 0, 0);
+            }
+            timestamps.insert(false, 1_250_000);
+            for time in (20_000..3_000_000).step_by(20_000) {
+                timestamps.map(first, time, time.max(1_300_000) as u64);
+            }
+            let times =
+                [first, first.other()].map(|kind| timestamps.map(kind, 3_000_000, 3_000_000));
+            assert_eq!(times, [4_270_000; 2], "{first}");
+        }
     }
 
     #[test]
