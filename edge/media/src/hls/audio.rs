@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::{Catalog, Kind, MAX_AUDIO_GAP, Sample, Silence, aac, is_same_audio_config};
+use crate::{
+    AUDIO_MISSING_AFTER, Catalog, Kind, MAX_AUDIO_GAP, Sample, Silence, aac, is_same_audio_config,
+};
 
 /// A longer gap at the end of a part is filled, in µs. Less than [`MAX_AUDIO_GAP`], or a part without audio would
 /// leave its silence to the next one.
@@ -36,7 +38,8 @@ pub(super) struct PartAudio {
     pub(super) end: u64,
 }
 
-/// The audio of a segment, part by part. It follows from the segment's samples alone.
+/// The audio of a segment, part by part. It follows from the segment's samples, and from where the previous
+/// segment's audio ends if that is known.
 #[derive(Debug)]
 pub(super) struct SegmentAudio {
     /// The segment's decoder config.
@@ -52,6 +55,8 @@ pub(super) struct SegmentAudio {
     silent: bool,
     /// The publisher's audio has begun. What seems to be missing before may be in the previous segment.
     has_begun: bool,
+    /// It is known where the previous segment's audio ends.
+    follows: bool,
 }
 
 impl SegmentAudio {
@@ -68,7 +73,18 @@ impl SegmentAudio {
             filled_until: start,
             silent: false,
             has_begun: false,
+            follows: false,
         }
+    }
+
+    /// Continues the audio of the previous segment, which may end before this one begins, or after.
+    pub(super) fn follow(&mut self, previous: &SegmentAudio) {
+        // A jump of the timeline is not filled: it may be hours long.
+        if self.filled_until.saturating_sub(previous.filled_until) > AUDIO_MISSING_AFTER {
+            return;
+        }
+        (self.filled_until, self.silent, self.follows) =
+            (previous.filled_until, previous.silent, true);
     }
 
     /// The audio of the next part, which ends at `end`, in µs. Silence replaces gaps, and samples with another
@@ -80,13 +96,16 @@ impl SegmentAudio {
                 self.decodable = is_same_audio_config(config, &self.config);
             }
             // It came after silence had taken its place.
-            let late =
-                self.silent && sample.timestamp + self.frame_duration / 2 < self.filled_until;
+            let late = self.silent && sample.timestamp + self.frame_duration < self.filled_until;
             if self.decodable && !late {
                 match &self.silence {
                     // At a gap, Media Source Extensions discard video until the next key frame.
                     Some(silence) if self.has_begun && !self.silent => {
                         filled.extend(silence.in_gap(self.filled_until, sample.timestamp))
+                    }
+                    // A gap of one frame does no harm, and an edge that begins with this segment would not fill it.
+                    _ if self.follows => {
+                        self.fill_until(sample.timestamp, self.frame_duration, &mut filled)
                     }
                     _ => self.fill_until(sample.timestamp, MAX_AUDIO_GAP, &mut filled),
                 }

@@ -52,10 +52,17 @@ impl Track {
         match self.groups.get(&number) {
             Some(group) => {
                 let last = group.samples.last();
-                group.ended || group.broken || last.is_some_and(|last| last.timestamp >= time)
+                self.is_complete(number)
+                    || group.broken
+                    || last.is_some_and(|last| last.timestamp >= time)
             }
             None => self.newest > Some(number),
         }
+    }
+
+    /// Where the track continues after this group, in µs.
+    pub(super) fn next_start(&self, number: u64) -> Option<u64> {
+        self.groups.range(number + 1..).next()?.1.timestamp()
     }
 
     /// Wall clock at the publisher's edge when the group's first sample arrived there.

@@ -47,7 +47,7 @@ pub(super) struct OpenSegment {
     /// In µs of the stream's timeline.
     pub(super) start: u64,
     format: Arc<SegmentFormat>,
-    audio: SegmentAudio,
+    pub(super) audio: SegmentAudio,
 }
 
 impl OpenSegment {
@@ -75,9 +75,17 @@ impl OpenSegment {
         self.start + self.segment.duration
     }
 
-    /// Makes the next part of these samples.
-    pub(super) fn add_part(&mut self, cut: Cut, video: &[Sample], audio: Vec<Sample>) -> Part {
-        let audio = self.audio.fill_gaps(audio, cut.end);
+    /// Makes the next part of these samples. Silence ends at `next_audio`, where the next group's audio begins.
+    pub(super) fn add_part(
+        &mut self,
+        cut: Cut,
+        video: &[Sample],
+        audio: Vec<Sample>,
+        next_audio: Option<u64>,
+    ) -> Part {
+        let audio = self
+            .audio
+            .fill_gaps(audio, cut.end.min(next_audio.unwrap_or(u64::MAX)));
         let runs = [
             TrackRun {
                 kind: Kind::Video,

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use longspan_proto::{ids::Generation, time::Time};
 
 use super::{
-    Segment, SegmenterOutput, audio,
+    Segment, SegmenterOutput,
+    audio::{self, SegmentAudio},
     group::Track,
     open_segment::{OpenSegment, SegmentFormat},
     part::{Cut, Ends},
@@ -60,6 +61,8 @@ pub struct Segmenter {
     next: Option<u64>,
     /// The group after the last one whose segments were all made.
     continues_at: Option<u64>,
+    /// The audio of the group before `continues_at`.
+    previous_audio: Option<SegmentAudio>,
     /// How many more segments than groups there were.
     extra_segments: u64,
     /// The playlist's target duration in seconds, once it has one.
@@ -104,6 +107,7 @@ impl Segmenter {
             open: None,
             next: None,
             continues_at: None,
+            previous_audio: None,
             extra_segments: 0,
             target: None,
             pending: 0,
@@ -250,6 +254,7 @@ impl Segmenter {
                 self.incomplete = 0;
             }
             self.continues_at = Some(number + 1);
+            self.previous_audio = self.open.take().map(|open| open.audio);
             self.close(number);
         } else {
             self.extra_segments += 1;
@@ -414,7 +419,8 @@ impl Segmenter {
             Some(open) => open,
             None => self.open_segment(number, cut, origin_time, &video, &audio),
         };
-        let part = open.add_part(cut, &video, audio);
+        let next_audio = self.tracks[Kind::Audio as usize].next_start(number);
+        let part = open.add_part(cut, &video, audio, next_audio);
         open.sample_bytes += bytes;
         self.open = Some(open);
         self.outputs.push_back(SegmenterOutput::Part(part));
@@ -448,6 +454,7 @@ impl Segmenter {
         // Late groups with lower numbers have no place any more.
         self.next = Some(number);
         if self.continues_at != Some(number) {
+            self.previous_audio = None;
             let counted = target::extra_segments(&self.published, number);
             self.extra_segments = self.extra_segments.max(counted);
         }
@@ -462,7 +469,11 @@ impl Segmenter {
             discontinuity: self.published.discontinuity(number),
             data: Bytes::new(),
         };
-        OpenSegment::new(number, cut, segment, format)
+        let mut open = OpenSegment::new(number, cut, segment, format);
+        if let Some(previous) = &self.previous_audio {
+            open.audio.follow(previous);
+        }
+        open
     }
 }
 
