@@ -53,6 +53,8 @@ struct Track {
     samples: Vec<Sample>,
     bytes: usize,
     next_index: u64,
+    /// The timestamp of the newest sample.
+    newest: Option<u64>,
     has_ended: bool,
     /// So many of `samples` came before the recording's end was known.
     early: usize,
@@ -114,6 +116,7 @@ impl Cutter {
                 }
                 if is_usable && index >= track.next_index {
                     track.next_index = index + 1;
+                    track.newest = Some(sample.timestamp);
                     track.config = track.config.take().or(sample.config.clone());
                     track.bytes += sample.data.len();
                     track.samples.push(sample);
@@ -257,8 +260,10 @@ impl Cutter {
     fn emit(&mut self, received: Received) {
         let epoch = self.catalog.epoch;
         let offset = epoch.map_or(0, |it| it.saturating_sub_unsigned(self.origin));
+        let mut earlier = self.groups.range(..received.group).rev();
+        let last_audio = earlier.find_map(|(_, group)| group.tracks[Kind::Audio as usize].newest);
         self.ready
-            .extend(received.into_segment(&self.catalog, offset));
+            .extend(received.into_segment(&self.catalog, offset, last_audio));
     }
 }
 

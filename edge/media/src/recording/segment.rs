@@ -52,8 +52,14 @@ pub(super) struct Received {
 }
 
 impl Received {
-    /// `offset` is added to all timestamps. None without samples.
-    pub fn into_segment(self, catalog: &Catalog, offset: i64) -> Option<Segment> {
+    /// `offset` is added to all timestamps. `last_audio` is the timestamp of the last audio frame in earlier groups.
+    /// None without samples.
+    pub fn into_segment(
+        self,
+        catalog: &Catalog,
+        offset: i64,
+        last_audio: Option<u64>,
+    ) -> Option<Segment> {
         let [mut video, audio] = self.samples;
         let frames = [video.len() as u32, audio.len() as u32];
         let start = video.first().or(audio.first())?.timestamp;
@@ -76,13 +82,25 @@ impl Received {
         // Each hole in the audio is filled by the segment before it, unless that had to end without knowing of it.
         let is_first = self.group == 0 && self.piece == 0;
         // Some publishers' audio has later timestamps than the video that it comes with.
-        let lead = audio.last().map(|it| it.timestamp.saturating_sub(end));
-        let lead = lead.filter(|lead| *lead > AUDIO_MISSING_AFTER / 2);
-        let hole = AUDIO_MISSING_AFTER + lead.unwrap_or(0);
-        let allowed = if is_first { 0 } else { hole };
+        let hole = |last_audio: Option<u64>, boundary: u64| {
+            let lead = last_audio.map(|last| last.saturating_sub(boundary));
+            let lead = lead.filter(|lead| *lead > AUDIO_MISSING_AFTER / 2);
+            AUDIO_MISSING_AFTER + lead.unwrap_or(0)
+        };
+        let hole_at_end = hole(audio.last().map(|last| last.timestamp).or(last_audio), end);
+        let allowed = match last_audio {
+            _ if is_first => 0,
+            Some(_) => hole(last_audio, start),
+            None => hole_at_end,
+        };
         let from = audio.first().map(|it| it.timestamp);
-        let from = from.filter(|it| *it <= start + allowed).unwrap_or(start);
-        let until = next_audio.filter(|it| *it <= end + hole);
+        // An earlier group has the audio that overtook this one's key frame.
+        let frame = codec.silence.as_ref().map_or(0, Silence::frame_duration);
+        let uncovered = last_audio.map_or(start, |last| start.max(last + frame));
+        let from = from
+            .filter(|it| *it <= start + allowed)
+            .unwrap_or(uncovered);
+        let until = next_audio.filter(|it| *it <= end + hole_at_end);
         let mut audio = codec.fill(audio, from, until.unwrap_or(end));
         let audio_end = audio.last().map_or(end, |it| codec.end(it));
         let moved = |time: u64| time.saturating_add_signed(offset);
