@@ -69,7 +69,7 @@ pub struct GapFiller {
     decodable: Option<bool>,
     /// Where the viewers' audio ends; `None` before it began.
     audio_end: Option<u64>,
-    /// The timestamp of the newest video frame when audio last came.
+    /// The timestamp of the newest video frame when audio last came, or that audio's if it is later.
     video_at_last_audio: Option<u64>,
     /// Audio is missing, and replaced by silence.
     silent: bool,
@@ -202,7 +202,8 @@ impl GapFiller {
             return false;
         }
         let last_video = self.last_video.unwrap_or(sample.timestamp);
-        self.video_at_last_audio = Some(last_video);
+        // A screen's frames may be seconds apart.
+        self.video_at_last_audio = Some(last_video.max(sample.timestamp));
         // Converted audio is always somewhat later than the video. More silence would stay ahead of it for ever.
         self.silent &= last_video.saturating_sub(sample.timestamp) > AUDIO_MISSING_AFTER;
         if sample.timestamp + self.frame_duration() / 2 < self.silence_end {

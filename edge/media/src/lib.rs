@@ -10,6 +10,10 @@
 //!
 //! Viewers always get both tracks: [`with_both_tracks`], [`GapFiller`].
 
+// For `irregular`, which other crates include.
+#[cfg(test)]
+extern crate self as longspan_media;
+
 pub mod aac;
 mod adts;
 mod bits;

@@ -12,7 +12,7 @@ use crate::{Catalog, GroupStart, Kind, STOPPED_AFTER, Sample, Silence, aac, opus
 
 /// The duration of the first video frame, in µs, if the catalog has no frame rate.
 const DEFAULT_VIDEO_DURATION: u64 = 40_000;
-/// The longest gap that is closed, in µs. Players skip a longer one.
+/// The longest gap that is closed, in µs, unless audio plays during it. Players skip a longer one.
 const LONGEST_GAP: u64 = 3_000_000;
 
 /// Writes the fragments of an endless file for Media Source Extensions, from a key frame on. The
@@ -49,7 +49,6 @@ impl LiveMuxer {
             format: TrackFormat::new(catalog),
             sequence: 0,
             video_duration: match frame_rate {
-                _ if catalog.is_screen => STOPPED_AFTER,
                 Some(rate) if rate >= 1.0 => (1_000_000.0 / rate) as u64,
                 _ => DEFAULT_VIDEO_DURATION,
             },
@@ -63,6 +62,20 @@ impl LiveMuxer {
             audio_frame: audio.map(|config| config.frame_samples),
             audio_end: 0,
         }
+    }
+
+    /// Continues with another catalog. A gap at the change is closed like any other.
+    pub fn set_catalog(&mut self, catalog: &Catalog) {
+        let next = LiveMuxer::new(catalog);
+        let audio_end = self.format.audio_samples_to_micros(self.audio_end);
+        *self = LiveMuxer {
+            sequence: self.sequence,
+            video_duration: self.video_duration,
+            last_video: self.last_video,
+            is_reordered: self.is_reordered,
+            audio_end: next.format.to_audio_samples(audio_end),
+            ..next
+        };
     }
 
     /// The fragment of a sample, with a `prft` box before the first video frame of a group.
@@ -116,7 +129,9 @@ impl LiveMuxer {
         let last = self.last_video.replace(timestamp);
         let interval = last.map_or(0, |last| timestamp.saturating_sub(last));
         self.is_reordered |= sample.composition != 0;
-        if (expected + expected / 2 + 1..=LONGEST_GAP).contains(&interval) {
+        let audio_end = self.format.audio_samples_to_micros(self.audio_end);
+        let without_media = interval.min(timestamp.saturating_sub(audio_end));
+        if interval > expected + expected / 2 && without_media <= LONGEST_GAP {
             let gap = interval - expected;
             sample.timestamp -= gap;
             // Their order of presentation must stay.
@@ -124,7 +139,9 @@ impl LiveMuxer {
                 sample.composition += gap as i64;
             }
         }
-        if !self.is_screen && (1..=STOPPED_AFTER).contains(&interval) {
+        if self.is_screen {
+            self.video_duration = STOPPED_AFTER;
+        } else if (1..=STOPPED_AFTER).contains(&interval) {
             self.video_duration = interval.min(2 * expected.max(DEFAULT_VIDEO_DURATION));
         }
         timestamp + self.video_duration
@@ -166,40 +183,8 @@ fn put_producer_time(out: &mut BytesMut, start: &GroupStart, sample: &Sample) {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
-    use crate::{
-        TrackEvent, VideoSource,
-        fmp4::runs,
-        irregular::{Sent, assert_continuous, phase, publish, spans},
-        testing,
-    };
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
-
-        #[test]
-        fn an_irregular_source_has_no_gap_and_stays_in_sync(is_screen: bool, phases in prop::collection::vec(phase(), 1..7)) {
-            let source = if is_screen { VideoSource::Screen } else { VideoSource::Camera };
-            let mut catalog = Catalog { is_screen, ..testing::catalog() };
-            catalog.set_config(Kind::Audio, &Bytes::from_static(&[0x11, 0x90]));
-            let (mut muxer, mut last) = (LiveMuxer::new(&catalog), [None, None]);
-            for (_, sent) in publish(source, &phases) {
-                let Sent::Track(kind, TrackEvent::Sample { sample, .. }) = sent else { continue };
-                let mut written = spans(&muxer.fragment(&sample))[kind as usize].clone();
-                let own = written.last().unwrap().clone();
-                // Audio is rounded to its samples.
-                prop_assert!(own.contains(&(sample.timestamp + 50)), "{:?} {}", own, sample.timestamp);
-                if let Some((timestamp, before)) = last[kind as usize].replace((sample.timestamp, own))
-                    && sample.timestamp <= timestamp + LONGEST_GAP
-                {
-                    written.insert(0, before);
-                }
-                assert_continuous(&written);
-            }
-        }
-    }
+    use crate::{fmp4::runs, testing};
 
     #[test]
     fn reordered_frames_keep_their_presentation_times_after_a_gap() {

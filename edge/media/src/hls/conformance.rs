@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use longspan_proto::{ids::Generation, time::Time};
 use longspan_tests::hls::Versions;
-use proptest::prelude::*;
 
 use super::{PlaylistOptions, Segmenter, SegmenterOutput, Window};
 use crate::{
-    Catalog, VideoSource,
-    irregular::{Sent, assert_continuous, phase, publish, spans},
+    AudioCodec, Catalog,
+    irregular::{
+        origin::{Sent, publish},
+        playback::{Output, Playback},
+        source::sources,
+    },
 };
 
 /// Checks the playlists of an edge that receives the stream from this group on. Returns the media of its segments.
@@ -50,7 +53,7 @@ fn watch(sent: &[(u64, Sent)], from_group: u64) -> BTreeMap<u64, (u64, Bytes)> {
             Sent::Track(kind, event) if event.group() >= from_group => {
                 segmenter.handle(Time::from_micros(*now), *kind, event.clone());
             }
-            Sent::Track(..) => {}
+            Sent::Track(..) | Sent::Nothing => {}
         }
         take(&mut segmenter, false);
     }
@@ -59,24 +62,28 @@ fn watch(sent: &[(u64, Sent)], from_group: u64) -> BTreeMap<u64, (u64, Bytes)> {
     segments
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
-
-    #[test]
-    fn playlists_keep_the_rules_and_agree_between_edges(
-        is_screen: bool,
-        phases in prop::collection::vec(phase(), 1..7),
-        joins_at in 1u64..6,
-    ) {
-        let source = if is_screen { VideoSource::Screen } else { VideoSource::Camera };
-        let sent = publish(source, &phases);
+#[test]
+fn playlists_keep_the_rules_and_agree_between_edges() {
+    for (source, joins_at) in sources(AudioCodec::Aac).zip((1..6).cycle()) {
+        let (sent, mut playback) = (publish(source), Playback::default());
         let first = watch(&sent, 0);
-        prop_assert!(!first.is_empty());
         for (_, segment) in first.values() {
-            spans(segment).iter().for_each(|track| assert_continuous(track));
+            playback.push_fragments(segment);
         }
-        for (sequence, segment) in watch(&sent, joins_at) {
-            prop_assert_eq!(first.get(&sequence), Some(&segment), "segment {}", sequence);
+        playback.assert_plays(&sent, Output::Hls);
+        let mut later = watch(&sent, joins_at);
+        // That edge does not know how much silence has to precede its first audio.
+        if let Some((sequence, segment)) = later.pop_first() {
+            let [own, other] = [&segment, &first[&sequence]].map(|(duration, data)| {
+                let mut playback = Playback::default();
+                playback.push_fragments(data);
+                let [video, _] = playback.0;
+                (duration, video)
+            });
+            assert_eq!(own, other, "segment {sequence}");
+        }
+        for (sequence, segment) in later {
+            assert_eq!(first.get(&sequence), Some(&segment), "segment {sequence}");
         }
     }
 }

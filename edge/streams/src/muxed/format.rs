@@ -144,14 +144,14 @@ impl Muxer {
         if Arc::ptr_eq(&self.catalog, catalog) {
             return;
         }
-        let next = Muxer::new(self.format, catalog);
+        self.catalog = catalog.clone();
+        self.mp4.set_catalog(catalog);
+        let header = Header::new(self.format, catalog);
         // Browsers restart their decoders at each init segment, so it is sent only if it differs.
-        if matches!(self.format, Format::Mp4 | Format::Mp4WithOpus)
-            && self.header.file_start == next.header.file_start
+        if matches!(self.format, Format::Flv | Format::Rtmp)
+            || self.header.file_start != header.file_start
         {
-            self.catalog = next.catalog;
-        } else {
-            *self = next;
+            self.header = Arc::new(header);
         }
     }
 

@@ -12,6 +12,8 @@
 
 mod batch;
 mod coalescing;
+#[cfg(test)]
+mod conformance;
 mod delivery;
 mod feed;
 mod format;
