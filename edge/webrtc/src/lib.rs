@@ -17,6 +17,8 @@ mod bundle;
 mod bundle_state;
 mod candidates;
 mod channels;
+#[cfg(test)]
+mod conformance;
 mod congestion;
 mod connection;
 mod downlink;
