@@ -21,6 +21,10 @@ macro_rules! require {
     };
 }
 
+mod presentation;
+
+pub use presentation::{check_presentation, media_uris};
+
 /// Panics if `body` is a playlist that breaks a rule. Anything else is ignored.
 #[track_caller]
 pub fn check_response(body: &[u8]) {
@@ -64,6 +68,8 @@ struct Media {
     tags: BTreeMap<String, String>,
     /// By media sequence number. The last one may have only parts.
     segments: BTreeMap<u64, Segment>,
+    /// The URIs of its rendition reports.
+    reports: Vec<String>,
 }
 
 #[derive(Debug, Default, Clone, PartialEq)]
@@ -71,6 +77,8 @@ struct Segment {
     uri: Option<String>,
     duration: Option<f64>,
     discontinuity: u64,
+    /// Of its date, in seconds.
+    time_of_day: Option<f64>,
     is_gap: bool,
     parts: Vec<Part>,
 }
@@ -99,7 +107,10 @@ impl Media {
                     segment.discontinuity += 1;
                 }
                 "#EXT-X-MAP" => has_map = attribute(value, "URI").is_some(),
-                "#EXT-X-PROGRAM-DATE-TIME" => has_date = true,
+                "#EXT-X-PROGRAM-DATE-TIME" => {
+                    has_date = true;
+                    segment.time_of_day = Some(time_of_day(value)?);
+                }
                 "#EXT-X-PART" => segment.parts.push(Part {
                     uri: attribute(value, "URI")
                         .ok_or("§4.4.4.9: a part without URI")?
@@ -115,6 +126,7 @@ impl Media {
                     );
                     number(attribute(value, "LAST-MSN"))?;
                     number(attribute(value, "LAST-PART"))?;
+                    media.reports.push(uri.to_owned());
                 }
                 _ if tag.starts_with('#') => {
                     let known = media.tags.insert(tag.to_owned(), value.to_owned());
@@ -122,7 +134,10 @@ impl Media {
                 }
                 _ => {
                     require!(segment.duration.is_some(), "§4.4.4.1: no EXTINF for {line}");
-                    require!(has_map || segment.is_gap, "§3.1.2: no EXT-X-MAP for {line}");
+                    require!(
+                        has_map || segment.is_gap || line.contains(".vtt"),
+                        "§3.1.2: no EXT-X-MAP for {line}"
+                    );
                     require!(
                         has_date || segment.is_gap,
                         "§B.1: no EXT-X-PROGRAM-DATE-TIME"
@@ -315,11 +330,17 @@ fn check_multivariant(playlist: &str) -> Result<(), String> {
         if let Some(value) = line.strip_prefix("#EXT-X-STREAM-INF:") {
             number(attribute(value, "BANDWIDTH"))?;
             require!(attribute(value, "CODECS").is_some(), "§4.4.6.2: no CODECS");
-            let audio = attribute(value, "AUDIO");
-            require!(
-                audio.is_none() || renditions.iter().any(|it| it.0 == audio),
-                "§4.4.6.2: unknown AUDIO group"
-            );
+            for kind in ["AUDIO", "SUBTITLES"] {
+                let group = attribute(value, kind);
+                require!(
+                    group.is_none() || renditions.iter().any(|names| names.0 == group),
+                    "§4.4.6.2: unknown {kind} group"
+                );
+                require!(
+                    group.is_some() == playlist.contains(&format!("TYPE={kind},")),
+                    "§6.2.4: a variant lacks the {kind} renditions of the others"
+                );
+            }
             require!(
                 lines.next().is_some_and(|uri| !uri.starts_with('#')),
                 "§4.4.6.2: a variant without URI"
@@ -343,6 +364,13 @@ fn attribute<'a>(list: &'a str, name: &str) -> Option<&'a str> {
                 .trim_matches('"'),
         )
     })
+}
+
+/// Seconds since midnight of a date in UTC.
+fn time_of_day(date: &str) -> Result<f64, String> {
+    let time = date.split(['T', 'Z']).nth(1).unwrap_or_default();
+    time.split(':')
+        .try_fold(0.0, |sum, field| Ok(sum * 60.0 + number(Some(field))?))
 }
 
 fn number(text: Option<&str>) -> Result<f64, String> {

@@ -315,12 +315,13 @@ async fn subtitles(
             ("text/vtt; charset=utf-8", text.ok_or_else(why)?)
         }
         None => {
+            let (directives, query) = (Directives::parse(caller.query())?, uri_query(caller));
             let text = feed
-                .subtitle_playlist(language, &uri_query(caller), streams.limits.first_frame)
+                .subtitle_playlist(language, directives, &query, streams.limits.first_frame)
                 .await;
             (
                 Name::Playlist.content_type(),
-                text.ok_or_else(|| refusal(PlaylistError::Silent, streams, stream))?,
+                text.map_err(|error| refusal(error, streams, stream))?,
             )
         }
     };

@@ -10,7 +10,7 @@ use longspan_media::{
     Catalog, Kind,
     captions::Caption,
     hls::{
-        AUDIO_ONLY, Availability, BitRate, Directives, Name, PlaylistOptions, Segmenter,
+        AUDIO_ONLY, Availability, Backfill, BitRate, Directives, Name, PlaylistOptions, Segmenter,
         SegmenterOutput, Window, audio_variant, multivariant, other_playlists,
     },
 };
@@ -45,6 +45,9 @@ const WAIT_TARGETS: u64 = 3;
 
 /// How long a new feed may be behind what players know from other edges. Until then no request is too far ahead.
 const CATCH_UP: Duration = Duration::from_secs(5);
+
+/// How long the first playlist waits for the newer groups of a cache. Without them its player starts seconds behind.
+const REST_OF_CACHE: Duration = Duration::from_secs(1);
 
 /// How long answers to requests that name a part or segment stay valid, in target durations: as long as a player may
 /// ask.
@@ -105,17 +108,22 @@ struct Content {
     rendition: Option<Track>,
     /// The current playlist and its delta update, without a query.
     rendered: [Option<Arc<SharedText>>; 2],
+    /// A player has a playlist, so later ones must not begin earlier.
+    is_served: bool,
+    /// See [`Segmenter::is_behind`].
+    is_behind: bool,
 }
 
 impl Content {
-    fn add(&mut self, output: SegmenterOutput, catalog: Option<&Catalog>) {
+    fn add(&mut self, output: SegmenterOutput, segmenter: &Segmenter) {
+        self.is_behind = segmenter.is_behind();
         match output {
             SegmenterOutput::Part(part) => {
                 self.window.push_part(part);
             }
             SegmenterOutput::Segment(segment) => {
                 let (generation, sequence) = (segment.generation, segment.sequence);
-                self.catalog = catalog.cloned();
+                self.catalog = segmenter.catalog().cloned();
                 if !self.window.push(segment) {
                     rejected("hls_number");
                     tracing::warn!(%generation, sequence, "duplicate HLS media sequence number");
@@ -126,7 +134,11 @@ impl Content {
 
     fn playlist(&mut self, query: &str, skip: bool) -> Option<Arc<SharedText>> {
         let render = || {
-            let others = &other_playlists(self.catalog.as_ref()?, self.rendition.as_ref());
+            let others = &other_playlists(
+                self.catalog.as_ref()?,
+                self.rendition.as_ref(),
+                self.has_audio,
+            );
             let text = self.window.playlist_with(PlaylistOptions {
                 query,
                 skip,
@@ -197,6 +209,7 @@ impl Feed for HlsFeed {
         let is_rendition = reader.selection().rendition.is_some();
         self.content.lock().rendition = reader.selection().rendition.clone();
         let mut current: Option<Segmenter> = None;
+        let mut backfill: Option<Backfill> = None;
         while let Some(event) = reader.next().await {
             match (event, &mut current) {
                 (
@@ -206,6 +219,7 @@ impl Feed for HlsFeed {
                     },
                     _,
                 ) => {
+                    backfill = current.is_none().then(Backfill::default);
                     self.finish(current.take());
                     self.content.lock().has_audio = catalog.has(Kind::Audio);
                     let target = Some(self.content.lock().window.target()).filter(|it| *it > 0);
@@ -214,7 +228,14 @@ impl Feed for HlsFeed {
                     current = Some(if audio_only { new.audio_only() } else { new });
                 }
                 (Event::Track(kind, event), Some(segmenter)) => {
+                    backfill.take_if(|_| self.age() >= CATCH_UP);
+                    if let Some(backfill) = &mut backfill {
+                        backfill.push(kind, event.clone());
+                    }
                     segmenter.handle(self.clock.now(), kind, event);
+                    if let Some(backfill) = &mut backfill {
+                        self.begin_earlier(backfill, segmenter);
+                    }
                     self.add(segmenter);
                 }
                 (Event::Catalog(catalog), Some(segmenter)) => {
@@ -255,16 +276,11 @@ impl HlsFeed {
         query: &str,
         first_segment: Duration,
     ) -> Result<Playlist, PlaylistError> {
-        let is_listed = match directives.wait_for {
-            Some((sequence, part)) => self.wait_for(sequence, part).await?,
-            None => {
-                self.wait_until_startable(first_segment).await;
-                false
-            }
-        };
+        let is_listed = self.wait_as_directed(directives, first_segment).await?;
         let mut content = self.content.lock();
         let target = content.window.target();
         let text = content.playlist(query, directives.skip);
+        content.is_served |= text.is_some();
         Ok(Playlist {
             text: text.ok_or(PlaylistError::Silent)?,
             lifetime: if is_listed {
@@ -303,15 +319,24 @@ impl HlsFeed {
     pub async fn subtitle_playlist(
         &self,
         language: &str,
+        directives: Directives,
         query: &str,
         first_segment: Duration,
-    ) -> Option<String> {
-        self.wait_until_startable(first_segment).await;
-        self.content.lock().window.playlist_with(PlaylistOptions {
+    ) -> Result<String, PlaylistError> {
+        let whole_segment = Directives {
+            wait_for: directives.wait_for.map(|(sequence, _)| (sequence, None)),
+            ..directives
+        };
+        self.wait_as_directed(whole_segment, first_segment).await?;
+        let mut content = self.content.lock();
+        let text = content.window.playlist_with(PlaylistOptions {
             query,
+            skip: directives.skip,
+            others: &[],
             subtitles: Some(language),
-            ..PlaylistOptions::default()
-        })
+        });
+        content.is_served |= text.is_some();
+        text.ok_or(PlaylistError::Silent)
     }
 
     /// The subtitles of a segment, while it is held.
@@ -328,11 +353,29 @@ impl HlsFeed {
         self.content.lock().window.bit_rate()
     }
 
+    /// Returns whether the directives name a segment or part that the playlist now has.
+    async fn wait_as_directed(
+        &self,
+        directives: Directives,
+        first_segment: Duration,
+    ) -> Result<bool, PlaylistError> {
+        if let Some((sequence, part)) = directives.wait_for {
+            return self.wait_for(sequence, part).await;
+        }
+        self.wait_until_startable(first_segment).await;
+        Ok(false)
+    }
+
     /// After a timeout the playlist has fewer segments than a player needs to start without a pause, or none.
     async fn wait_until_startable(&self, wait: Duration) {
         let mut changes = self.changes.subscribe();
         let startable = changes.wait_for(|_| self.content.lock().window.is_startable());
         let _ = timeout(wait, startable).await;
+        let is_live = changes.wait_for(|_| {
+            let content = self.content.lock();
+            content.is_served || !content.is_behind
+        });
+        let _ = timeout(REST_OF_CACHE, is_live).await;
     }
 
     /// Waits until the playlist has this segment, or this part of it. Returns `false` if it never will.
@@ -424,6 +467,21 @@ impl HlsFeed {
         Duration::from_secs(WAIT_TARGETS * target).max(LEAST_WAIT)
     }
 
+    /// Makes all segments again if older groups have arrived in time for the first playlist.
+    fn begin_earlier(&self, backfill: &mut Backfill, segmenter: &mut Segmenter) {
+        let Some(earlier) = backfill.replay(self.clock.now(), segmenter) else {
+            return;
+        };
+        self.change(|content| {
+            if !content.is_served {
+                (content.window, *segmenter) = (Window::new(), earlier);
+                while let Some(output) = segmenter.poll() {
+                    content.add(output, segmenter);
+                }
+            }
+        });
+    }
+
     fn finish(&self, segmenter: Option<Segmenter>) {
         if let Some(mut segmenter) = segmenter {
             segmenter.finish();
@@ -441,7 +499,7 @@ impl HlsFeed {
         }
         self.change(|content| {
             for output in outputs {
-                content.add(output, segmenter.catalog());
+                content.add(output, segmenter);
             }
         });
     }

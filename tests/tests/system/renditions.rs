@@ -2,7 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, hls};
 
 use crate::kit::{
     backbone::Backbone,
@@ -37,13 +37,13 @@ async fn hls_players_choose_a_sound() {
     ));
     let base = format!("{}/hls/math/two", backbone.region("sg").http);
     let master = format!("{base}/master.m3u8");
-    eventually(
+    let multivariant = eventually(
         "a playlist that names the second sound",
         BOUND,
         async || {
             let answer = http::get(&master).await.ok()?;
             let text = String::from_utf8_lossy(&answer.body).into_owned();
-            text.contains("URI=\"audio-1/index.m3u8\"").then_some(())
+            text.contains("URI=\"audio-1/index.m3u8\"").then_some(text)
         },
     )
     .await;
@@ -65,6 +65,18 @@ async fn hls_players_choose_a_sound() {
         let volume: f64 = volume.parse().expect("a volume in dB");
         assert_eq!(volume > -50.0, is_loud, "{volume} dB");
     }
+    let mut playlists = Vec::new();
+    for uri in hls::media_uris(&multivariant) {
+        let answer = http::get(&format!("{base}/{uri}"))
+            .await
+            .expect("an answer");
+        playlists.push(String::from_utf8_lossy(&answer.body).into_owned());
+    }
+    assert_eq!(
+        hls::check_presentation(&multivariant, &playlists),
+        Ok(()),
+        "{playlists:#?}"
+    );
 }
 
 /// Of the streams at `url`.

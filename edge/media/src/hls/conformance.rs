@@ -3,16 +3,23 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use longspan_proto::{ids::Generation, time::Time};
-use longspan_tests::hls::Versions;
+use longspan_proto::{
+    ids::{Generation, Track},
+    time::Time,
+};
+use longspan_tests::hls::{Versions, check_presentation};
+use proptest::prelude::*;
 
-use super::{PlaylistOptions, Segmenter, SegmenterOutput, Window};
+use super::{
+    AUDIO_ONLY, Backfill, PlaylistOptions, Segmenter, SegmenterOutput, Window, audio_variant,
+    multivariant, other_playlists, with_subtitles,
+};
 use crate::{
-    AudioCodec, Catalog,
+    AudioCodec, Catalog, Kind, TrackEvent, VideoSource,
     irregular::{
         origin::{Sent, publish},
         playback::{Output, Playback},
-        source::sources,
+        source::{Source, VIDEO_CONFIGS, sources},
     },
 };
 
@@ -62,6 +69,72 @@ fn watch(sent: &[(u64, Sent)], from_group: u64) -> BTreeMap<u64, (u64, Bytes)> {
     segments
 }
 
+/// The catalog and the events of six groups of a regular stream.
+fn regular() -> (Catalog, Vec<(Kind, TrackEvent)>) {
+    let (mut catalog, mut events) = (Catalog::default(), Vec::new());
+    let mut source = Source::empty(VideoSource::Camera, AudioCodec::Aac);
+    for time in (0..11_000_000).step_by(40_000) {
+        source.send_video(
+            time,
+            time,
+            (time % 2_000_000 == 0).then_some(VIDEO_CONFIGS[0]),
+        );
+    }
+    for time in (0..11_000_000).step_by(21_333) {
+        source.send_audio(time, time);
+    }
+    source.packets.sort_by_key(|(arrival, _)| *arrival);
+    for (_, sent) in publish(source) {
+        match sent {
+            Sent::Catalog(next) => catalog = Catalog::clone(&next),
+            Sent::Track(kind, event) => events.push((kind, event)),
+            Sent::Nothing => {}
+        }
+    }
+    (catalog, events)
+}
+
+/// The window of an edge that gets these events from caches.
+fn from_caches(catalog: &Catalog, events: &[(Kind, TrackEvent)]) -> Window {
+    let mut segmenter = Segmenter::new(Generation::new(0, 1), catalog);
+    let (mut backfill, mut window) = (Backfill::default(), Window::new());
+    for (kind, event) in events {
+        backfill.push(*kind, event.clone());
+        segmenter.handle(Time::ZERO, *kind, event.clone());
+        segmenter = backfill.replay(Time::ZERO, &segmenter).unwrap_or(segmenter);
+    }
+    assert!(!segmenter.is_behind());
+    while let Some(output) = segmenter.poll() {
+        assert!(match output {
+            SegmenterOutput::Part(part) => window.push_part(part),
+            SegmenterOutput::Segment(segment) => window.push(segment),
+        });
+    }
+    window
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn groups_that_are_fetched_later_are_in_the_first_playlist(
+        first_cached in 3u64..6,
+        arrival: [[u8; 6]; 2],
+    ) {
+        let (catalog, mut events) = regular();
+        let in_order = from_caches(&catalog, &events);
+        events.sort_by_key(|(kind, event)| {
+            (event.group() < first_cached).then(|| arrival[*kind as usize][event.group() as usize])
+        });
+        let window = from_caches(&catalog, &events);
+        prop_assert!(window.is_startable());
+        prop_assert_eq!(window.playlist(), in_order.playlist());
+        for entry in in_order.listed() {
+            prop_assert_eq!(window.get(&entry.name()), in_order.get(&entry.name()));
+        }
+    }
+}
+
 #[test]
 fn playlists_keep_the_rules_and_agree_between_edges() {
     for (source, joins_at) in sources(AudioCodec::Aac).zip((1..6).cycle()) {
@@ -85,6 +158,42 @@ fn playlists_keep_the_rules_and_agree_between_edges() {
         for (sequence, segment) in later {
             assert_eq!(first.get(&sequence), Some(&segment), "segment {sequence}");
         }
+    }
+}
+
+#[test]
+fn the_playlists_of_a_stream_agree() {
+    let (catalog, events) = regular();
+    let mut audio = catalog.clone();
+    audio.tracks.retain(|track| track.kind() == Kind::Audio);
+    let [both, audio] = [&catalog, &audio].map(|catalog| from_caches(catalog, &events));
+    let master = multivariant(&catalog, both.bit_rate().unwrap(), |_| None, "")
+        + &audio_variant(&catalog, None, "");
+    let master = with_subtitles(master, &["en".to_owned()], "");
+    let playlists = [
+        (&both, None, Some("en")),
+        (&both, None, None),
+        (&audio, Track::new(AUDIO_ONLY).ok(), None),
+    ];
+    let playlists = playlists.map(|(window, own, subtitles)| {
+        let options = PlaylistOptions {
+            others: &other_playlists(&catalog, own.as_ref(), true),
+            subtitles,
+            ..PlaylistOptions::default()
+        };
+        window.playlist_with(options).unwrap()
+    });
+    assert_eq!(check_presentation(&master, &playlists), Ok(()));
+    for (from, to, expected) in [
+        ("HOLD-BACK=6", "HOLD-BACK=7", "SERVER-CONTROL differs"),
+        ("ITY-SEQUENCE:", "ITY-SEQUENCE:1", "discontinuity"),
+        ("T00:00", "T00:01", "dates"),
+        ("../index", "index", "reports"),
+    ] {
+        let mut playlists = playlists.clone();
+        playlists[2] = playlists[2].replace(from, to);
+        let why = check_presentation(&master, &playlists).unwrap_err();
+        assert!(why.contains(expected), "{to}: {why}");
     }
 }
 

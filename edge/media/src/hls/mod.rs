@@ -1,6 +1,7 @@
 //! HLS (RFC 8216) and low-latency HLS (draft-pantos-hls-rfc8216bis): parts, segments and playlists of one stream.
 //!
 //! * [`Segmenter`]: makes fMP4 segments of the groups of both tracks, part by part.
+//! * [`Backfill`]: restarts it when older groups arrive after the first one.
 //! * [`Window`]: the newest segments and parts, and their playlist.
 //! * [`Name`]: file names below `/hls/ROOM/STREAM/`.
 //!
@@ -8,6 +9,7 @@
 //! playlist, which describes it: players that begin with `index.m3u8` save a round trip.
 
 mod audio;
+mod backfill;
 #[cfg(test)]
 mod conformance;
 mod directives;
@@ -24,6 +26,7 @@ mod subtitles;
 mod target;
 mod window;
 
+pub use backfill::Backfill;
 pub use directives::{DirectiveError, Directives};
 pub use multivariant::{AUDIO_ONLY, audio_variant, multivariant, other_playlists};
 pub use name::Name;

@@ -33,20 +33,16 @@ pub fn multivariant(
     };
     let uri = |track: &Track| format!("{track}/{}{query}", Name::Playlist);
     let mut out = String::from("#EXTM3U\n");
-    let renditions = || catalog.renditions.iter();
-    let sounds = renditions().filter(|it| matches!(it.track, TrackInfo::Audio(_)));
-    let mut group = "";
-    for (number, sound) in (2..).zip(sounds) {
-        if group.is_empty() {
-            group = ",AUDIO=\"sound\"";
+    for (number, sound) in (2..).zip(other_audio(catalog)) {
+        if number == 2 {
             // The first one has no URI: it is in the segments with the video.
             out += "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"sound\",NAME=\"1\",DEFAULT=YES,AUTOSELECT=YES\n";
         }
         put_sound(&mut out, number, sound, &uri(sound.track.name()));
     }
     let playlist = format!("{}{query}", Name::Playlist);
-    put_variant(&mut out, catalog, own, group, &playlist);
-    for size in renditions().filter(|it| it.layer) {
+    put_variant(&mut out, catalog, own, &playlist);
+    for size in catalog.renditions.iter().filter(|it| it.layer) {
         let name = size.track.name();
         if let Some(chosen) = catalog.choose(name) {
             let limit = chosen
@@ -55,7 +51,7 @@ pub fn multivariant(
                 .filter(|_| size.transcoded);
             let rate = bit_rate(name).or(limit.map(|limit| with_audio(catalog, limit)));
             let rate = rate.unwrap_or_else(|| estimate(catalog, own, &chosen));
-            put_variant(&mut out, &chosen, rate, group, &uri(name));
+            put_variant(&mut out, &chosen, rate, &uri(name));
         }
     }
     out
@@ -69,21 +65,28 @@ pub fn audio_variant(catalog: &Catalog, bit_rate: Option<BitRate>, query: &str) 
     let mark = if query.is_empty() { "" } else { "?" };
     let uri = format!("{AUDIO_ONLY}/{}{mark}{query}", Name::Playlist);
     let mut out = String::new();
-    put_variant(&mut out, &audio, rate, "", &uri);
+    put_variant(&mut out, &audio, rate, &uri);
     out
 }
 
 /// The other media playlists of the multivariant playlist, relative to that of the rendition `own`, or to the first one.
-pub fn other_playlists(catalog: &Catalog, own: Option<&Track>) -> Vec<String> {
+/// `has_audio`: it has the [`audio_variant`].
+pub fn other_playlists(catalog: &Catalog, own: Option<&Track>, has_audio: bool) -> Vec<String> {
     let up = if own.is_some() { "../" } else { "" };
     let renditions = catalog.renditions.iter();
     let listed = renditions.filter(|it| it.layer || it.track.kind() == Kind::Audio);
     let names = listed
-        .map(|it| it.track.name())
-        .filter(|name| Some(*name) != own);
+        .map(|it| it.track.name().as_str())
+        .chain(has_audio.then_some(AUDIO_ONLY))
+        .filter(|name| Some(*name) != own.map(Track::as_str));
     let first = own.map(|_| format!("{up}{}", Name::Playlist));
     let others = names.map(|name| format!("{up}{name}/{}", Name::Playlist));
     first.into_iter().chain(others).collect()
+}
+
+fn other_audio(catalog: &Catalog) -> impl Iterator<Item = &Rendition> {
+    let renditions = catalog.renditions.iter();
+    renditions.filter(|rendition| rendition.track.kind() == Kind::Audio)
 }
 
 fn put_sound(out: &mut String, number: usize, sound: &Rendition, uri: &str) {
@@ -101,9 +104,18 @@ fn put_sound(out: &mut String, number: usize, sound: &Rendition, uri: &str) {
     let _ = writeln!(out, ",AUTOSELECT=YES,URI=\"{uri}\"");
 }
 
-fn put_variant(out: &mut String, catalog: &Catalog, rate: BitRate, group: &str, uri: &str) {
+fn put_variant(out: &mut String, catalog: &Catalog, rate: BitRate, uri: &str) {
     let BitRate { peak, average } = rate;
-    let codecs = catalog.codecs();
+    let (mut codecs, mut group) = (catalog.codecs(), "");
+    // Every variant has all audio renditions, and lists their codecs (§6.2.4).
+    for rendition in other_audio(catalog) {
+        group = ",AUDIO=\"sound\"";
+        if let TrackInfo::Audio(audio) = &rendition.track
+            && !codecs.split(',').any(|codec| codec == audio.codec)
+        {
+            let _ = write!(codecs, ",{}", audio.codec);
+        }
+    }
     let _ = write!(
         out,
         "#EXT-X-STREAM-INF:BANDWIDTH={peak},AVERAGE-BANDWIDTH={average},CODECS=\"{codecs}\""
@@ -188,6 +200,7 @@ mod tests {
         };
         let second = AudioTrack {
             name: track("audio-1"),
+            codec: "mp4a.40.5".to_owned(),
             ..audio.clone()
         };
         let rendition = |track, layer: bool| Rendition {
@@ -201,13 +214,14 @@ mod tests {
             rendition(TrackInfo::Video(small), true),
             rendition(TrackInfo::Audio(second), false),
         ];
-        let others = |own: Option<&Track>| other_playlists(&catalog, own);
+        let others = |own: Option<&Track>| other_playlists(&catalog, own, false);
         assert_eq!(others(None), ["video-1/index.m3u8", "audio-1/index.m3u8"]);
         let of_layer = ["../index.m3u8", "../audio-1/index.m3u8"];
         assert_eq!(others(Some(&track("video-1"))), of_layer);
         let playlist = multivariant(&catalog, OWN, |_| None, "");
         let lines: Vec<&str> = playlist.lines().skip(1).collect();
-        let codecs = "CODECS=\"avc1.64001e,mp4a.40.2\"";
+        assert!(audio_variant(&catalog, None, "").contains(",AUDIO=\"sound\""));
+        let codecs = "CODECS=\"avc1.64001e,mp4a.40.2,mp4a.40.5\"";
         assert_eq!(
             lines,
             [

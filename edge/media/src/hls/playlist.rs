@@ -115,16 +115,19 @@ impl Writer<'_> {
              #EXT-X-DISCONTINUITY-SEQUENCE:{}\n",
             first.sequence, first.discontinuity
         );
-        if self.window.has_parts() && self.subtitles.is_none() {
+        if self.window.has_parts() {
             let (hold_back, boundary) = (HOLD_BACK * target, SKIP_BOUNDARY * target);
             let (part, part_hold_back) =
                 (seconds(PART_TARGET), seconds(PART_HOLD_BACK * PART_TARGET));
-            let _ = write!(
+            // The same in all playlists, also in those without parts (§6.2.4).
+            let _ = writeln!(
                 self.out,
                 "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,CAN-SKIP-UNTIL={boundary},HOLD-BACK={hold_back},\
-                 PART-HOLD-BACK={part_hold_back:.3}\n\
-                 #EXT-X-PART-INF:PART-TARGET={part:.3}\n"
+                 PART-HOLD-BACK={part_hold_back:.3}"
             );
+            if self.subtitles.is_none() {
+                let _ = writeln!(self.out, "#EXT-X-PART-INF:PART-TARGET={part:.3}");
+            }
         }
         if let Some(last) = skipped.checked_sub(1).and_then(|last| listed.get(last)) {
             let count = last.segment.sequence - first.sequence + 1;

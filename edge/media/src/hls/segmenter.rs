@@ -57,6 +57,8 @@ pub struct Segmenter {
     tracks: [Track; 2],
     /// The segment whose first parts were made.
     open: Option<OpenSegment>,
+    /// The group of the first segment.
+    first_group: Option<u64>,
     /// The lowest group number that is not ignored, after the first segment began.
     next: Option<u64>,
     /// The group after the last one whose segments were all made.
@@ -105,6 +107,7 @@ impl Segmenter {
             format: None,
             tracks: Default::default(),
             open: None,
+            first_group: None,
             next: None,
             continues_at: None,
             previous_audio: None,
@@ -135,6 +138,22 @@ impl Segmenter {
         Segmenter { target, ..self }
     }
 
+    /// One for the same tracks that has had no events.
+    pub(super) fn restarted(&self) -> Segmenter {
+        Segmenter {
+            audio_only: self.audio_only,
+            ..Segmenter::new(self.generation, &self.published)
+        }
+    }
+
+    pub(super) fn first_group(&self) -> Option<u64> {
+        self.first_group
+    }
+
+    pub(super) fn takes(&self, kind: Kind) -> bool {
+        self.published.has(kind)
+    }
+
     /// Sets the publisher's catalog.
     pub fn set_catalog(&mut self, catalog: &Catalog) {
         self.published = catalog.clone();
@@ -146,10 +165,15 @@ impl Segmenter {
         self.format.as_ref().map(|format| &format.catalog)
     }
 
+    /// Whether a track has begun a later group than that of the next part.
+    pub fn is_behind(&self) -> bool {
+        self.tracks.iter().any(|track| track.newest > self.next)
+    }
+
     /// Takes an event of a track. Ignored if the catalog has no such track.
     pub fn handle(&mut self, now: Time, kind: Kind, event: TrackEvent) {
         self.now = now;
-        if !self.published.has(kind) {
+        if !self.takes(kind) {
             return;
         }
         if let (Kind::Audio, TrackEvent::Sample { sample, .. }) = (kind, &event) {
@@ -451,6 +475,7 @@ impl Segmenter {
         let same = self.format.take().filter(|last| last.catalog == catalog);
         let format = same.unwrap_or_else(|| Arc::new(SegmentFormat::new(catalog)));
         self.format = Some(format.clone());
+        self.first_group.get_or_insert(number);
         // Late groups with lower numbers have no place any more.
         self.next = Some(number);
         if self.continues_at != Some(number) {

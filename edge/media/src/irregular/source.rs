@@ -12,7 +12,7 @@ const DTX_PACKETS: u64 = 21;
 /// Precedes the time in a frame's data.
 const MARK: &[u8] = b"captured";
 /// H.264 at 1920x1080 and at 640x360.
-const VIDEO_CONFIGS: [&[u8]; 2] = [
+pub const VIDEO_CONFIGS: [&[u8]; 2] = [
     b"\x01\x42\xc0\x28\xff\xe1\0\x1a\x67\x42\xc0\x28\xd9\0\x78\x02\x27\xe5\xc0\x44\0\0\x03\0\x04\0\0\x03\0\xc8\x3c\x60\xc9\x20\
       \x01\0\x05\x68\xcb\x83\xcb\x20",
     b"\x01\x64\0\x1e\xff\xe1\0\x1a\x67\x64\0\x1e\xac\xd9\x40\xa0\x2f\xf9\x70\x11\0\0\x03\0\x01\0\0\x03\0\x32\x0f\x16\x2d\x96\
@@ -48,24 +48,33 @@ pub fn capture_time(data: &[u8]) -> Option<u64> {
 }
 
 impl Source {
-    fn new(seed: u64, audio: AudioCodec) -> Source {
-        let mut random = Random(seed);
+    /// One that has sent no frame yet.
+    pub fn empty(video: VideoSource, audio: AudioCodec) -> Source {
         let mut source = Source {
-            video: random.pick([VideoSource::Camera, VideoSource::Screen]),
+            video,
             audio,
             packets: Vec::new(),
         };
+        if audio == AudioCodec::Aac {
+            source.send(
+                0,
+                0,
+                Codec::Audio(audio),
+                Content::Config(AAC_CONFIG.into()),
+            );
+        }
+        source
+    }
+
+    fn new(seed: u64, audio: AudioCodec) -> Source {
+        let mut random = Random(seed);
+        let mut source = Source::empty(
+            random.pick([VideoSource::Camera, VideoSource::Screen]),
+            audio,
+        );
         let audio_frame = match audio {
             AudioCodec::Opus => 20_000,
-            AudioCodec::Aac => {
-                source.send(
-                    0,
-                    0,
-                    Codec::Audio(audio),
-                    Content::Config(AAC_CONFIG.into()),
-                );
-                21_333
-            }
+            AudioCodec::Aac => 21_333,
         };
         source.send_video(0, 0, Some(VIDEO_CONFIGS[0]));
         source.send_audio(0, 0);
@@ -114,7 +123,7 @@ impl Source {
     }
 
     /// A key frame has a `config`.
-    fn send_video(&mut self, arrival: u64, time: u64, config: Option<&'static [u8]>) {
+    pub fn send_video(&mut self, arrival: u64, time: u64, config: Option<&'static [u8]>) {
         let codec = Codec::Video(VideoCodec::H264);
         if let Some(config) = config {
             self.send(arrival, time, codec, Content::Config(config.into()));
@@ -124,7 +133,7 @@ impl Source {
         self.send(arrival, time, codec, frame(config.is_some(), &header, time));
     }
 
-    fn send_audio(&mut self, arrival: u64, time: u64) {
+    pub fn send_audio(&mut self, arrival: u64, time: u64) {
         // In Opus: one frame of 20 ms.
         self.send(
             arrival,

@@ -42,6 +42,7 @@ pub(super) enum SourceEvent {
 pub(super) struct Source {
     node: Handle,
     origin: Origin,
+    start_at: StartAt,
     budget: Duration,
     selection: Selection,
     log: Arc<FeedLog>,
@@ -90,6 +91,7 @@ impl Source {
             catalog_track: TrackSubscription::new(&node, catalog, &origin, None, never),
             node,
             origin,
+            start_at,
             budget,
             selection,
             log,
@@ -265,9 +267,10 @@ impl Source {
         }
     }
 
-    /// From its newest group on, unless no frame is too old.
+    /// A track that is added after the first catalog starts at its newest group, unless no frame is too old.
     fn media_track(&self, kind: Kind, id: TrackId) -> MediaTrack {
-        let start = self.budget.is_zero().then_some(OLDEST);
+        let is_oldest = self.catalog.is_none() && self.start_at == StartAt::Oldest;
+        let start = (is_oldest || self.budget.is_zero()).then_some(OLDEST);
         MediaTrack::new(
             kind,
             &self.node,
