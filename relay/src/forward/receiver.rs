@@ -396,13 +396,15 @@ impl Receiver {
             frame: next,
         };
         let replay = position < self.live_from;
+        // It has requested all that is cached, as the first playlist of HLS needs.
+        let wants_all = self.start == Start::At(Position::default()) && !self.is_link_tight;
         let stale = held.is_some_and(|held| {
             let newer = cache.latest().is_some_and(|p| p.group > group.number);
             self.budget.is_some_and(|budget| {
                 held.frame.priority >= Priority::VideoKey
                     && held.age_us(now) > budget.as_micros() as u64
                     // Replayed frames are old by nature: they are dropped only once there is a newer group.
-                    && (newer || !(replay || held.frame.flags.replay))
+                    && ((newer && !wants_all) || !(replay || held.frame.flags.replay))
             })
         });
         let is_congested = held.zip(max_wait).is_some_and(|(held, max_wait)| {

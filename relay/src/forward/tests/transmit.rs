@@ -209,6 +209,19 @@ fn what_was_missed_in_an_outage_is_sent_in_order() {
 }
 
 #[test]
+fn the_whole_cache_is_sent_on_request_however_old() {
+    let (mut core, _) = busy();
+    for group in 0..3 {
+        core.publish_group("video", group);
+        core.publish_frame("video", Priority::VideoKey, 10);
+    }
+    core.advance(Duration::from_secs(2));
+    let b = core.peer(2, "b");
+    core.peer_subscribes_from(b, 0, &[], &["b"], Start::At(Position::default()), 400);
+    assert_eq!(order(&mut core, b), [(0, 0), (0, 1), (0, 2)]);
+}
+
+#[test]
 fn the_age_includes_the_time_in_the_cache() {
     let (mut core, a) = super::with_upstream();
     let b = core.peer(2, "b");
