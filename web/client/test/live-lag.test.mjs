@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { LiveLag, TARGET } from "../dist/media/live-lag.js";
+import { LiveLag, TARGET, TOLERANCE } from "../dist/media/live-lag.js";
 
-/** Plays for two minutes. No media arrives while `isLate(now)`. */
-function play(startLag, isLate) {
-  const control = new LiveLag(0);
+/** Plays for two minutes. No media arrives while `isLate(now)`. Each change of speed stops playback for `gap`. */
+function play(startLag, isLate, { tolerance, gap = 0 } = {}) {
+  const control = new LiveLag(0, tolerance);
   const seen = { stalls: 0, changes: 0, lag: 0 };
   let [position, newest, rate, isStalled] = [-startLag, 0, 1, false];
   for (let now = 0; now < 120; now += 0.02) {
@@ -18,6 +18,7 @@ function play(startLag, isLate) {
     isStalled = seen.lag <= 0;
     const next = control.rate(now, seen.lag);
     seen.changes += next !== rate;
+    if (next !== rate) position -= gap;
     rate = next;
     if (!isStalled) position += 0.02 * rate;
   }
@@ -28,6 +29,11 @@ test("a late start is caught up in one go, although media comes in bursts", () =
   const { stalls, changes, lag } = play(1.2, (now) => now % 0.2 > 0.1);
   assert.deepEqual([stalls, changes], [0, 2]);
   assert.ok(lag < 2 * TARGET, `${lag}`);
+});
+
+test("where a change of speed interrupts the audio, only a large lag is caught up, and only once", () => {
+  const changes = (lag) => play(lag, () => false, { tolerance: TOLERANCE.webKit, gap: 0.15 }).changes;
+  assert.deepEqual([changes(1.1), changes(1.3)], [0, 2]);
 });
 
 test("the buffer of a stall stays while it is needed, and is given up afterwards", () => {

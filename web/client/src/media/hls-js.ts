@@ -5,19 +5,22 @@ import type { Fragment, Part } from "hls.js";
 import { listen } from "../abort.js";
 import type { HlsEdges } from "./hls-edges.js";
 import { FOLDER, loaderOf } from "./hls-loader.js";
+import { LiveLag, TARGET } from "./live-lag.js";
 import { type CreateP2pPlayer, loadP2p, type P2pOptions } from "./p2p.js";
 import { continuation, type Playback } from "./playback.js";
 import { StallDetector } from "./recovery.js";
 import { AUDIO_ONLY, type Rendition } from "./rendition-choice.js";
 
-/** The speed at which it catches up: speech is still easy to follow. */
-const MAX_RATE = 1.2;
+/** It does not catch up with less buffer than this, in seconds: the next part may be late. */
+const MIN_BUFFER = 0.5;
 /** How much further behind than the playlist recommends it may be before it skips ahead, in seconds. */
 const MAX_LAG = 2.5;
 /** How much further behind it stays after each stall, in seconds. */
 const STALL_MARGIN = 0.2;
 /** How much played media is kept, in seconds. By itself hls.js keeps the whole lesson. */
 const KEEP_BEHIND = 10;
+
+const bufferedEnd = ({ buffered }: HTMLVideoElement) => (buffered.length > 0 ? buffered.end(buffered.length - 1) : 0);
 
 export class HlsJsPlayback implements Playback {
   private readonly listening = new AbortController();
@@ -77,7 +80,6 @@ export class HlsJsPlayback implements Playback {
       loader: loaderOf(edges),
       // Fragmented MP4 goes to the browser as it is: a worker would have nothing to do.
       enableWorker: false,
-      maxLiveSyncPlaybackRate: MAX_RATE,
       liveSyncOnStallIncrease: STALL_MARGIN,
       backBufferLength: KEEP_BEHIND,
     };
@@ -99,8 +101,23 @@ export class HlsJsPlayback implements Playback {
       // Its own messages hold URLs, and so tokens.
       if (fatal) this.fail(response?.code ? `HTTP ${response.code}` : details);
     });
+    // A player with peers sets its own speed.
+    if (hls.config.lowLatencyMode) listen(this.video, "playing", () => this.keepNearLive(hls), { once: true, signal: this.listening.signal });
     hls.loadSource(`${FOLDER}${this.rendition.track === null ? "" : `${this.rendition.track}/`}index.m3u8`);
     hls.attachMedia(this.video);
+  }
+
+  /** Catches up with the position that the playlist recommends. The control of hls.js would change the speed many times a second. */
+  private keepNearLive(hls: Hls): void {
+    const { video, listening: { signal } } = this;
+    const now = () => performance.now() / 1_000;
+    const lag = new LiveLag(now());
+    listen(video, "waiting", () => { if (!video.seeking) lag.stalled(now()); }, { signal });
+    listen(video, "timeupdate", () => {
+      const wanted = Math.min(hls.liveSyncPosition ?? 0, bufferedEnd(video) - MIN_BUFFER);
+      const rate = lag.rate(now(), TARGET + wanted - video.currentTime);
+      if (video.playbackRate !== rate) video.playbackRate = rate;
+    }, { signal });
   }
 
   /** Keeps to the position of the replaced playback until media for it has arrived. */
@@ -114,7 +131,7 @@ export class HlsJsPlayback implements Playback {
     }
     const position = first.start + (date - first.programDateTime) / 1_000;
     const isNear = Math.abs(position - (hls.liveSyncPosition ?? Infinity)) < MAX_LAG;
-    const isBuffered = video.buffered.length > 0 && video.buffered.end(video.buffered.length - 1) > video.currentTime;
+    const isBuffered = bufferedEnd(video) > video.currentTime;
     if (isNear && (!isBuffered || video.currentTime === 0)) video.currentTime = position;
   }
 
