@@ -4,8 +4,8 @@ const { LONGSPAN_BIN, LONGSPAN_TEST_BROWSER_LAB } = process.env;
 
 /**
  * `wrapper` is the command that runs another one there, `controlPort` a port of its own loopback interface (0: any), and
- * `minRttMs` the least RTT from there to the servers of a test. `serverAddress` reaches them as 127.0.0.1 does.
+ * `minRttMs` the least RTT from there to the servers of a test. `address` is its own, and `serverAddress` reaches them as 127.0.0.1 does.
  */
 export const BROWSER_HOST = LONGSPAN_TEST_BROWSER_LAB
-  ? { wrapper: ["env", `LONGSPAN_LAB_SOCKET=${LONGSPAN_TEST_BROWSER_LAB}`, LONGSPAN_BIN, "lab", "exec", "browser", "--"], controlPort: 9222, minRttMs: 150, serverAddress: "10.77.0.1" }
-  : { wrapper: [], controlPort: 0, minRttMs: 0, serverAddress: null };
+  ? { wrapper: ["env", `LONGSPAN_LAB_SOCKET=${LONGSPAN_TEST_BROWSER_LAB}`, LONGSPAN_BIN, "lab", "exec", "browser", "--"], controlPort: 9222, minRttMs: 150, address: "10.77.0.2", serverAddress: "10.77.0.1" }
+  : { wrapper: [], controlPort: 0, minRttMs: 0, address: null, serverAddress: null };

@@ -1,15 +1,12 @@
 // A headless Firefox with one page, driven by WebDriver BiDi.
 
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { existsSync } from "node:fs";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { within } from "./backbone.mjs";
 import { BROWSER_HOST } from "./browser-host.mjs";
+import { Desktop } from "./desktop.mjs";
 
 const PIPE = fileURLToPath(new URL("websocket-pipe.mjs", import.meta.url));
 const PREFERENCES = {
@@ -39,8 +36,7 @@ const PREFERENCES = {
 };
 
 export class FirefoxPage {
-  #profile;
-  #processes = [];
+  #desktop = new Desktop();
   #requests;
   #waiting = new Map();
   #lastId = 0;
@@ -49,9 +45,10 @@ export class FirefoxPage {
   /** Starts the browser and opens `url`. `script` runs before the page's own. */
   static async open(url, script = "") {
     const page = new FirefoxPage();
-    page.#profile = await mkdtemp(join(tmpdir(), "longspan-firefox-"));
     try {
-      await page.#connect(await page.#startFirefox(await page.#startSoundServer()));
+      // Firefox runs no AudioContext without an output device.
+      await page.#desktop.startAudio();
+      await page.#connect(await page.#startFirefox());
       await page.call("session.new", { capabilities: {} });
       page.#context = (await page.call("browsingContext.getTree", {})).contexts[0].context;
       await page.call("script.addPreloadScript", { functionDeclaration: `() => { ${script} }` });
@@ -63,32 +60,14 @@ export class FirefoxPage {
     return page;
   }
 
-  /** Starts a process on the browser's host, with the profile as its home. */
-  async #spawn(command, stdio, variables = {}) {
-    const [program, ...args] = [...BROWSER_HOST.wrapper, ...command];
-    const child = spawn(program, args, { stdio, env: { ...process.env, HOME: this.#profile, XDG_RUNTIME_DIR: this.#profile, ...variables } });
-    await once(child, "spawn");
-    this.#processes.push(child);
-    return child;
-  }
-
-  /** Firefox runs no AudioContext without an output device. Returns the address of one that discards everything. */
-  async #startSoundServer() {
-    const socket = join(this.#profile, "sound");
-    const modules = ["--load=module-null-sink", `--load=module-native-protocol-unix socket=${socket}`];
-    await this.#spawn(["pulseaudio", "-n", "--exit-idle-time=-1", "--use-pid-file=no", "--realtime=no", "--high-priority=no", ...modules], "ignore");
-    await within("PulseAudio listens", () => existsSync(socket));
-    return `unix:${socket}`;
-  }
-
   /** Returns the URL of its remote control. */
-  async #startFirefox(soundServer) {
+  async #startFirefox() {
     const lines = Object.entries(PREFERENCES).map(([name, value]) => `user_pref("${name}", ${JSON.stringify(value)});\n`);
-    await writeFile(join(this.#profile, "user.js"), lines.join(""));
-    const command = ["firefox-esr", "--headless", "--no-remote", "--profile", this.#profile, `--remote-debugging-port=${BROWSER_HOST.controlPort}`];
+    await writeFile(join(this.#desktop.home, "user.js"), lines.join(""));
+    const command = ["firefox-esr", "--headless", "--no-remote", "--profile", this.#desktop.home, `--remote-debugging-port=${BROWSER_HOST.controlPort}`];
     // Without the last variable, Firefox ignores `services.settings.server`.
-    const variables = { PULSE_SERVER: soundServer, MOZ_CRASHREPORTER_DISABLE: "1", MOZ_REMOTE_SETTINGS_DEVTOOLS: "1" };
-    const firefox = await this.#spawn(command, ["ignore", "ignore", "pipe"], variables);
+    const variables = { MOZ_CRASHREPORTER_DISABLE: "1", MOZ_REMOTE_SETTINGS_DEVTOOLS: "1" };
+    const firefox = await this.#desktop.spawn(command, ["ignore", "ignore", "pipe"], variables);
     return within("Firefox listens", new Promise((resolve, reject) => {
       firefox.on("exit", (code) => reject(new Error(`firefox-esr ended with ${code}`)));
       createInterface({ input: firefox.stderr }).on("line", (line) => {
@@ -99,7 +78,7 @@ export class FirefoxPage {
 
   /** Firefox accepts only clients on its own host, so a process there holds the connection. */
   async #connect(url) {
-    const pipe = await this.#spawn([process.execPath, PIPE, `${url}/session`], ["pipe", "pipe", "inherit"]);
+    const pipe = await this.#desktop.spawn([process.execPath, PIPE, `${url}/session`], ["pipe", "pipe", "inherit"]);
     createInterface({ input: pipe.stdout }).on("line", (line) => {
       const response = JSON.parse(line);
       this.#waiting.get(response.id)?.(response);
@@ -125,8 +104,5 @@ export class FirefoxPage {
     return result;
   }
 
-  async close() {
-    for (const child of this.#processes.reverse()) if (child.kill("SIGKILL")) await once(child, "exit");
-    await rm(this.#profile, { recursive: true, force: true, maxRetries: 5 });
-  }
+  close() { return this.#desktop.close(); }
 }
