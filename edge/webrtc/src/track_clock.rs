@@ -39,6 +39,8 @@ struct Clock {
     reported: Option<u64>,
     /// When its last frame arrived, and how much later than its mapped time that was.
     last: Option<(u64, i64)>,
+    /// How much of its pauses may still turn out to be stalls of the network, and how late frames were before them.
+    paused: (i64, i64),
 }
 
 /// Maps all clocks to one timeline, which begins with the session.
@@ -62,8 +64,11 @@ impl TrackClocks {
         offset += pause + self.error(id).map_or(0, |error| error.clamp(-STEP, STEP));
         let clock = self.clock(id);
         clock.offset = Some(offset);
-        clock.wall = clock.wall.map(|wall| wall + pause);
         clock.last = Some((arrived, first - offset));
+        if pause > 0 {
+            (clock.wall, clock.paused) = (None, (clock.paused.0 + pause, first - offset));
+        }
+        self.follow_stall(id, first - offset);
         (time as i64 + offset).max(0) as u64
     }
 
@@ -81,6 +86,17 @@ impl TrackClocks {
             !is_off && !is_live
         });
         (pause >= MIN_PAUSE && !is_stall).then_some(pause)
+    }
+
+    /// Audio that catches up after a pause was only held up. It cannot move back, so the video follows it.
+    fn follow_stall(&mut self, id: ClockId, late: i64) {
+        let (paused, late_before) = self.clock(id).paused;
+        let stall = (late_before - late).clamp(0, paused);
+        self.clock(id).paused = (paused - stall, late_before - stall);
+        for video in &mut self.0[1..] {
+            video.offset = video.offset.map(|offset| offset + stall);
+            video.last = video.last.map(|(at, late)| (at, late - stall));
+        }
     }
 
     fn clock(&mut self, ClockId(at): ClockId) -> &mut Clock {
@@ -147,6 +163,19 @@ mod tests {
         assert_eq!(after_a_pause(u64::MAX), 10_000_000);
         assert_eq!(after_a_pause(0), 10_000_000);
         assert_eq!(after_a_pause(2_000_000), 2_020_000);
+    }
+
+    #[test]
+    fn video_returns_in_sync_after_the_network_stalled_without_it() {
+        let mut clocks = TrackClocks::default();
+        let [audio, video] = [Kind::Audio, Kind::Video].map(|kind| ClockId::new(kind, 0));
+        clocks.map(video, 0, 0);
+        for time in (0..8_000_000).step_by(20_000) {
+            let is_stalled = (3_000_000..5_000_000).contains(&time);
+            clocks.map(audio, time, if is_stalled { 5_000_000 } else { time });
+        }
+        let [audio, video] = [audio, video].map(|id| clocks.map(id, 8_000_000, 8_000_000));
+        assert_eq!(audio, video);
     }
 
     #[test]
