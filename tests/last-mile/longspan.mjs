@@ -1,4 +1,4 @@
-// Longspan as the server: two edges with HTTPS, and the classroom page. Both users prefer the edge on port 443.
+// Longspan as the server: two edges with HTTPS, and the classroom page. By default, users prefer the edge on port 443.
 
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,6 +8,7 @@ import { tokenOf } from "../../web/client/test/tokens.mjs";
 import { SERVER } from "./network.mjs";
 
 const TLS_PORTS = { hk: 443, sg: 8443 };
+const urlOf = (region) => new URL(`https://${SERVER}:${TLS_PORTS[region]}`).origin;
 
 export async function start({ cert, key }, undo) {
   const backbone = await Backbone.start(Object.keys(TLS_PORTS), "--listen", SERVER);
@@ -16,7 +17,7 @@ export async function start({ cert, key }, undo) {
   for (const [region, port] of Object.entries(TLS_PORTS)) {
     const { id, http } = backbone.edge(region);
     const file = join(backbone.data, "nodes", id, "config.toml");
-    const url = new URL(`https://${SERVER}:${port}`).origin;
+    const url = urlOf(region);
     const config = (await readFile(file, "utf8")).replace(`public_url = "${http}"`, `public_url = "${url}"\ntls_listen = "${SERVER}:${port}"`);
     // The controller does not trust the certificate, so it must not check the URL.
     await writeFile(file, `${config}\n[public_tls]\ncert = "${cert}"\nkey = "${key}"\n[steering]\ncheck_url = false\n`);
@@ -28,11 +29,11 @@ export async function start({ cert, key }, undo) {
 
   return {
     tlsPort: TLS_PORTS.hk,
-    async url(role, room, via) {
+    async url(role, room, via, region = "hk") {
       const token = await tokenOf(backbone, role === "teacher" ? "ms-li" : "anna", undefined, { room });
-      return `${urls[0]}/classroom/${room}?token=${token}${via === "plain" ? "" : `&via=${via}`}`;
+      return `${urlOf(region)}/classroom/${room}?token=${token}${via === "plain" ? "" : `&via=${via}`}`;
     },
-    ingest: async (room) => `${backbone.edge("hk").rtmp}/live/${room}/teacher?token=${await tokenOf(backbone, "ms-li", undefined, { room })}`,
+    ingest: async (room, region = "hk") => `${backbone.edge(region).rtmp}/live/${room}/teacher?token=${await tokenOf(backbone, "ms-li", undefined, { room })}`,
     prepare: (teacher) => click(teacher, "#teach"),
     publish: (teacher) => click(teacher, "#go"),
     listen: (student) => student.eval(`document.getElementById("unmute").click()`),

@@ -11,6 +11,7 @@ import * as longspan from "./longspan.mjs";
 import { encodeVideo } from "./encoder.mjs";
 import { PROFILES, readTrace, SERVER } from "./network.mjs";
 import { synthesize } from "./speech.mjs";
+import { measureStarts } from "./starts.mjs";
 import { trial } from "./trial.mjs";
 
 const SERVERS = { longspan, janus, direct };
@@ -18,9 +19,9 @@ const SERVERS = { longspan, janus, direct };
 const hasPeers = (via) => via === "plain" || via === "webrtc";
 
 function parseOptions() {
-  const defaults = { server: "longspan", side: "student", source: "camera", via: "plain", seconds: "12", "min-heard": "0" };
+  const defaults = { server: "longspan", side: "student", source: "camera", via: "plain", seconds: "12", "min-heard": "0", edge: "warm", starts: null, rtt: null };
   const options = Object.fromEntries(Object.keys(defaults).map((name) => [name, { type: "string" }]));
-  const parsed = parseArgs({ options: { ...options, json: { type: "boolean" } }, allowPositionals: true });
+  const parsed = parseArgs({ options: { ...options, json: { type: "boolean" }, "block-udp": { type: "boolean" } }, allowPositionals: true });
   const values = { ...defaults, ...parsed.values };
   const choose = (what, chosen, known) => {
     const unknown = chosen.find((name) => !known.includes(name));
@@ -36,6 +37,8 @@ function parseOptions() {
   const peer = servers.find((name) => name !== "longspan");
   if (peer && !vias.some(hasPeers)) throw new Error(`--server ${peer} needs --via plain or webrtc`);
   if (servers.includes("direct") && values.side !== "student") throw new Error("--server direct needs --side student");
+  if (values.starts !== null && (peer || values.side !== "student")) throw new Error("--starts needs --server longspan and --side student");
+  if (values.starts === null && parsed.values.edge) throw new Error("--edge needs --starts");
   if (values.source === "obs" && (peer || values.side !== "student")) throw new Error("--source obs needs --server longspan and --side student");
   return {
     source: choose("source", [values.source], ["camera", "obs"])[0],
@@ -43,6 +46,9 @@ function parseOptions() {
     servers: choose("server", servers, Object.keys(SERVERS)),
     sides: choose("side", values.side.split(","), ["student", "teacher", "both"]),
     vias: choose("transport", vias, ["plain", "webrtc", "mp4", "hls"]),
+    edges: choose("edge", values.edge.split(","), ["warm", "cold"]),
+    starts: values.starts === null ? null : number("starts", 1, 100),
+    link: { blocksUdp: values["block-udp"], ...(values.rtt !== null && { rtt: number("rtt", 2, 2_000) }) },
     seconds: number("seconds", 2, 600), minHeard: number("min-heard", 0, 100), json: values.json,
   };
 }
@@ -60,15 +66,31 @@ const percent = (share) => `${(share * 100).toFixed(1)} %`;
 const time = (ms) => (ms === null ? "–" : `${(ms / 1_000).toFixed(2)} s`);
 
 async function main(undo) {
-  const { source, profiles, servers, sides, vias, seconds, minHeard, json } = parseOptions();
+  const options = parseOptions();
   const [speech, files, running] = [synthesize(), await createCertificate(undo), {}];
-  const video = source === "obs" ? encodeVideo(files.directory) : null;
+  const video = options.source === "obs" ? encodeVideo(files.directory) : null;
   if (video) process.env.LONGSPAN_TRANSCODING_JOBS ??= "3";
-  for (const name of servers) running[name] = await SERVERS[name].start(files, undo);
+  for (const name of options.servers) running[name] = await SERVERS[name].start(files, undo);
+  await (options.starts ? printStarts : printTrials)(options, { running, speech, video });
+}
+
+async function printStarts({ profiles, vias, edges, starts, link, json }, { running, speech, video }) {
+  const rows = profiles.flatMap((profile) => vias.flatMap((via) => edges.map((edge) => ({ profile, via, edge }))));
+  if (!json) console.log(`| profile | transport | edge | played over | audio p50 | audio p95 | video p50 | video p95 |\n${"|---".repeat(8)}|`);
+  for (const [i, names] of rows.entries()) {
+    const profile = { ...PROFILES[names.profile], ...link };
+    const result = await measureStarts({ ...names, server: running.longspan, profile, speech, video, room: `class-${i}`, count: starts });
+    const transports = [...new Set(result.starts.map(({ transport }) => transport))].join(", ");
+    const cells = [...Object.values(names), transports, ...[result.audio, result.video].flatMap(({ p50, p95 }) => [time(p50), time(p95)])];
+    console.log(json ? JSON.stringify({ ...names, ...result }) : `| ${cells.join(" | ")} |`);
+  }
+}
+
+async function printTrials({ profiles, servers, sides, vias, seconds, minHeard, link, json }, { running, speech, video }) {
   const trials = profiles.flatMap((profile) => sides.flatMap((side) => vias.flatMap((via) => servers.map((server) => ({ profile, side, via, server })))));
   if (!json) console.log(`| profile | side | transport | server | speech heard | longest gap | frozen | delay | first audio | heights |\n${"|---".repeat(10)}|`);
   for (const [i, names] of trials.filter(({ server, via }) => server === "longspan" || hasPeers(via)).entries()) {
-    const profile = { ...PROFILES[names.profile], peer: names.server === "direct" ? "teacher" : "server" };
+    const profile = { ...PROFILES[names.profile], ...link, peer: names.server === "direct" ? "teacher" : "server" };
     const result = await trial({ ...names, server: running[names.server], profile, speech, video, room: `class-${i}`, seconds });
     const cells = [...Object.values(names), percent(result.heard), time(result.longestGap), percent(result.frozen), time(result.delay), time(result.firstAudio),
       result.heights.map(([ms, height]) => `${height} from ${Math.round(ms / 1_000)} s`).join(", ")];

@@ -60,7 +60,8 @@ export function applyProfile(profile, hosts, tlsPort) {
   for (const [host, address] of Object.entries(ADDRESSES)) {
     const own = hosts.includes(host) ? profile : PROFILES.clean;
     setAddress(host, address);
-    nft(host, `flush ruleset\n${own.isTlsOnly ? chain("output", 0, `oifname "lo" accept; tcp dport ${tlsPort} accept; drop`) : ""}`);
+    const firewall = own.isTlsOnly ? `tcp dport ${tlsPort} accept; drop` : own.blocksUdp && "ip protocol udp drop";
+    nft(host, `flush ruleset\n${firewall ? chain("output", 0, `oifname "lo" accept; ${firewall}`) : ""}`);
     degrade(host, own, own.kbps?.[0]);
   }
   const rates = profile.kbps ?? [];

@@ -28,12 +28,7 @@ export async function trial({ server, speech, video, room, profile, side, via, s
   const hosts = side === "both" ? ["teacher", "student"] : [side];
   const undo = [applyProfile(profile, hosts, server.tlsPort)];
   try {
-    const open = async (host) => {
-      const page = await Page.open("about:blank", "480,640", "", { wrapper: on(host), flags: FLAGS });
-      undo.push(() => page.close());
-      return page;
-    };
-    const [teacher, student] = [video ? null : await open("teacher"), await open("student")];
+    const [teacher, student] = [video ? null : await openBrowser("teacher", undo), await openBrowser("student", undo)];
     const listen = async () => {
       await load(student, await server.url("student", room, via));
       const loaded = await student.eval("performance.timeOrigin + performance.getEntriesByType('navigation')[0].responseEnd");
@@ -77,7 +72,13 @@ export async function trial({ server, speech, video, room, profile, side, via, s
   }
 }
 
-async function load(page, url) {
+export async function openBrowser(host, undo) {
+  const page = await Page.open("about:blank", "480,640", "", { wrapper: on(host), flags: FLAGS });
+  undo.push(() => page.close());
+  return page;
+}
+
+export async function load(page, url) {
   await page.call("Page.enable");
   // For the recorder's worklet.
   await page.call("Page.setBypassCSP", { enabled: true });
