@@ -27,6 +27,11 @@ async fn a_student_is_called_on_stage_and_leaves_it_without_a_reload() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_student_who_watches_by_mp4_is_called_on_stage_and_leaves_it() {
+    on_stage_and_back("?via=mp4", "MP4").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_student_who_watches_by_hls_is_called_on_stage_and_leaves_it() {
     on_stage_and_back("?via=hls", "HLS").await;
 }
