@@ -12,7 +12,12 @@
       this.addEventListener("connectionstatechange", () => { if (this.connectionState === "connected") done("dtls"); });
     }
   };
-  document.addEventListener("DOMContentLoaded", () => done("script"));
+  window.EventSource = class extends EventSource {
+    constructor(...args) {
+      super(...args);
+      done("edgeChosen");
+    }
+  };
   document.addEventListener("loadstart", ({ target }) => target.requestVideoFrameCallback(() => done("video")), true);
 
   // Only the element in front can be unmuted.
