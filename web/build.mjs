@@ -43,18 +43,22 @@ async function page(folder, file, define = {}) {
     const entryPoints = [new URL(`src/${folder}/${entry}`, here).pathname];
     return (await build({ entryPoints, target: TARGET, minify: true, write: false, ...options })).outputFiles[0].text.trim();
   };
-  const code = (await bundled("main.ts", {
+  const scriptOf = async (entry) => (await bundled(entry, {
     bundle: true,
     format: "iife",
     charset: "utf8",
     legalComments: "none",
     define: { LAND_PATH: JSON.stringify(land()), ...define },
   })).replaceAll("</script", "<\\/script");
+  const code = await scriptOf("main.ts");
   const style = await bundled("style.css");
   const html = await readFile(new URL(`src/${folder}/index.html`, here), "utf8");
   const tooOld = await readFile(new URL("src/shared/too-old.html", here), "utf8");
   const script = html.includes("<!--TOO-OLD-->") ? ifSupported(code) : code;
+  const head = html.includes("/*HEAD*/") ? await scriptOf("head.ts") : "";
   const text = html
+    .replace("/*HEAD*/", () => head)
+    .replace("/*LAND*/", land)
     .replace("<!--TOO-OLD-->", () => tooOld.trim())
     .replace("/*CODE-HASH*/", () => hashOf(script))
     .replace("/*STYLE*/", () => style)

@@ -16,7 +16,7 @@ const HLS = `dist/${readdirSync(`${root}dist`).find((file) => file.startsWith("h
 const P2P = "dist/p2p.js";
 
 test("the sources use newer APIs only where they work without them", () => {
-  const entries = ["client/src/index.ts", "src/classroom/main.ts", "src/check/main.ts", "src/p2p/main.ts", "src/p2p/tracker-client.ts"];
+  const entries = ["client/src/index.ts", "src/classroom/head.ts", "src/classroom/main.ts", "src/check/main.ts", "src/p2p/main.ts", "src/p2p/tracker-client.ts"];
   assert.deepEqual(newInSources(root, entries), [
     "client/src/abort.ts: AbortSignal.reason",
     "client/src/abort.ts: AbortSignal.timeout",
@@ -41,7 +41,7 @@ test("the built scripts have no newer syntax", () => {
   const oldest = { target: TARGET, supported: { "optional-chain": true } };
   const client = readdirSync(`${root}client/dist`, { recursive: true }).filter((file) => file.endsWith(".js")).map((file) => `client/dist/${file}`);
   for (const file of [...PAGES, HLS, P2P, ...client]) {
-    const code = PAGES.includes(file) ? inline(file, "script")[0] : read(file);
+    const code = PAGES.includes(file) ? inline(file, "script").join("\n") : read(file);
     assert.ok(transformSync(code, oldest).code === transformSync(code).code, `${file} has syntax that esbuild would lower`);
     // esbuild turns such a literal into `new RegExp`, which throws when it runs.
     assert.ok(!/\(\?<[=!]/.test(code), `${file} has a lookbehind`);
@@ -59,7 +59,7 @@ test("the styles use newer features only as refinements", () => {
 
 test("the message for older browsers is ES5", () => {
   for (const page of PAGES) {
-    const [, code = ""] = inline(page, "script");
+    const code = inline(page, "script").at(-1);
     assert.match(code, /too-old/);
     assert.equal(transformSync(code, { target: "es5" }).code, transformSync(code).code);
   }

@@ -36,10 +36,12 @@ export const userToken = new URLSearchParams(location.search).get("token");
 export const withToken = (url: string) =>
   userToken ? `${url}${url.includes("?") ? "&" : "?"}token=${encodeURIComponent(userToken)}` : url;
 
-export const edges = (base: string) => get<EdgeInfo[]>(`${base}/edges`);
+export const edgesUrl = (base: string) => `${base}/edges`;
 export const bestEdgesUrl = (base: string, name: string) => withToken(`${base}/go/edges/${encodeURIComponent(name)}`);
-export const room = (base: string, name: string) =>
-  get<RoomInfo>(withToken(`${base}/rooms/${encodeURIComponent(name)}`));
+export const roomUrl = (base: string, name: string) => withToken(`${base}/rooms/${encodeURIComponent(name)}`);
+
+export const edges = (base: string) => get<EdgeInfo[]>(edgesUrl(base));
+export const room = (base: string, name: string) => get<RoomInfo>(roomUrl(base, name));
 /** Calls `onRoom` with the room now and after each change, and `onError` when the connection breaks. The caller closes it. */
 export function roomEvents(base: string, name: string, onRoom: (room: RoomInfo) => void, onError: () => void): EventSource {
   const events = new EventSource(withToken(`${base}/rooms/${encodeURIComponent(name)}/events`));

@@ -2,6 +2,7 @@
 
 import { timeoutSignal } from "../../client/src/abort";
 import { LOCAL_MS } from "../../client/src/edge-race";
+import { fetchPrefetched } from "../shared/prefetch";
 import type { EdgeInfo } from "./api";
 
 /** Between two searches. A school's edge may start, stop, or be allowed by the browser later. */
@@ -14,7 +15,7 @@ export class LocalEdge {
   found: EdgeInfo | null = null;
   private searched: number | null = null;
 
-  constructor(private readonly fetch: typeof globalThis.fetch = (...args) => globalThis.fetch(...args)) {}
+  constructor(private readonly fetch = fetchPrefetched) {}
 
   /** Searches if that is due. Only the first search is waited for, so that no media crosses the uplink meanwhile. */
   async update(listUrl: string, now: number): Promise<void> {

@@ -177,12 +177,7 @@ function follow(): void {
   if (!edge || !key) return;
   const mine = events = api.roomEvents(edge.http, ui.room.value, (update) => {
     selector.succeeded();
-    if (room?.recording !== update.recording || room?.recording_interrupted !== update.recording_interrupted) lesson.update();
-    cdn = (room?.room !== update.room || cdn) && update.cdn === true;
-    // The controller's page shows the age of frames, which WebRTC does not carry.
-    if (room?.room !== update.room || room.edge !== update.edge) prefersWebrtc = update.prefers_webrtc === true && !onController;
-    room = update;
-    show();
+    setRoom(update);
   }, tryNextEdge = () => {
     mine.close();
     // Whether the edge in use is lost is for the player to decide; until then it is asked again.
@@ -194,6 +189,21 @@ function follow(): void {
     });
   });
   lesson.join(ui.room.value, [edge, ...order.filter(({ id }) => id !== edge.id)].map(({ http }) => http).filter(Boolean));
+}
+
+function setRoom(update: api.RoomInfo): void {
+  if (room?.recording !== update.recording || room?.recording_interrupted !== update.recording_interrupted) lesson.update();
+  cdn = (room?.room !== update.room || cdn) && update.cdn === true;
+  // The controller's page shows the age of frames, which WebRTC does not carry.
+  if (room?.room !== update.room || room.edge !== update.edge) prefersWebrtc = update.prefers_webrtc === true && !onController;
+  room = update;
+  show();
+}
+
+/** Starts with the room that head.ts has requested, a round trip before its first event. */
+async function start(): Promise<void> {
+  const [first] = await Promise.all([address && api.room(address.edge, address.room).catch(() => null), loop()]);
+  if (first?.edge === ui.edge.value && events && !room) setRoom(first);
 }
 
 let isChecking = false;
@@ -312,4 +322,4 @@ keepAwake();
 if (address) replays.openFromUrl();
 for (const select of [ui.room, ui.stream, ui.edge]) select.addEventListener("change", () => void loop());
 if (adminToken) void followSwitches(adminToken);
-void loop();
+void start();

@@ -1,6 +1,7 @@
 // JSON requests, and events of the operators' API.
 
 import { timeoutSignal } from "../../client/src/abort";
+import { fetchPrefetched } from "./prefetch";
 
 /** A refusal, with its reason in words; status 0: no answer. */
 export class ApiError extends Error {
@@ -13,7 +14,7 @@ const TIMEOUT_MS = 10_000;
 
 export async function request<T>(url: string, token?: string, body?: object): Promise<T> {
   const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
-  const response = await fetch(url, {
+  const response = await fetchPrefetched(url, {
     headers, signal: timeoutSignal(TIMEOUT_MS), ...(body && { method: "POST", body: JSON.stringify(body) }),
   }).catch((error: Error) => { throw new ApiError(0, error.message); });
   if (response.ok) return response.json() as Promise<T>;
