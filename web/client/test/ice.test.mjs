@@ -1,8 +1,8 @@
-// When a connection uses the ICE servers that its edge offers.
+// When a connection nominates a path, and when it uses the ICE servers that its edge offers.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { iceServersOf, relayIfBlocked } from "../dist/media/ice.js";
+import { iceServersOf, relayIfBlocked, withEarlyNomination } from "../dist/media/ice.js";
 
 test("ICE servers are read from Link headers", () => {
   const links = [
@@ -35,4 +35,15 @@ test("servers are used after a direct attempt, and at once while the network nee
   assert.equal(await restarts(900, "relay"), true);
   assert.equal(await restarts(10, "host"), true);
   assert.equal(await restarts(10, "host"), false);
+});
+
+test("an early nomination is repeated only after it has succeeded", () => {
+  const [lite, full] = ["v=0\r\na=ice-lite\r\nm=audio\r\n", "v=0\r\nm=audio\r\n"];
+  const answerFor = (connectionState) => {
+    const connection = Object.assign(new EventTarget(), { connectionState });
+    const answer = withEarlyNomination(connection, lite);
+    connection.dispatchEvent(new Event("connectionstatechange"));
+    return answer;
+  };
+  assert.deepEqual(["connected", "failed", "connected", "connected"].map(answerFor), [full, full, lite, lite]);
 });

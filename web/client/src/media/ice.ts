@@ -1,4 +1,4 @@
-// The STUN and TURN servers that an edge offers, and when they are used.
+// How ICE reaches an edge: when a path is nominated, and when the STUN and TURN servers that the edge offers are used.
 //
 // An edge has a reachable address, so most networks need none. A session therefore begins without them, which costs no
 // request and no allocation, and restarts ICE with them if it does not connect.
@@ -11,6 +11,21 @@ const MAX_DIRECT_MS = 2_500;
 
 /** The page's last connection went through a relay, so the next one does not wait for a direct one. */
 let wasRelayed = false;
+/** False from an early nomination until its connection works. */
+let mayNominateEarly = true;
+
+/**
+ * The first answer for `connection`, without `a=ice-lite`. An edge sends nothing before a path is nominated. Chromium nominates
+ * with its first check, but towards a lite agent only with a later one, which takes a second if the RTT is high.
+ *
+ * An early nomination may select a path that works only towards the edge, so it is not repeated unless it has succeeded.
+ */
+export function withEarlyNomination(connection: RTCPeerConnection, answer: string): string {
+  if (!mayNominateEarly) return answer;
+  mayNominateEarly = false;
+  connection.addEventListener("connectionstatechange", () => { mayNominateEarly ||= connection.connectionState === "connected"; });
+  return answer.replace(/^a=ice-lite\r?\n/m, "");
+}
 
 /** The servers in `Link` headers (RFC 9725 §4.6), as `Headers.get` joins them. */
 export function iceServersOf(links: string | null): RTCIceServer[] {

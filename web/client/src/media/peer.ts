@@ -2,7 +2,7 @@
 
 import { REQUEST_ROUND_TRIPS, requestTimeout, rtt } from "../rtt.js";
 import { type Cancel, every } from "../timers.js";
-import { iceServersOf, relayIfBlocked, rtcConfiguration } from "./ice.js";
+import { iceServersOf, relayIfBlocked, rtcConfiguration, withEarlyNomination } from "./ice.js";
 import { JitterBuffer } from "./jitter-buffer.js";
 import { edgeOf, end, offer, restart, update, withAudioNack, withFragment, withStereo, type Refusal, type Session, type StreamsResponse } from "./signalling.js";
 
@@ -48,6 +48,8 @@ export class Peer {
   private exchange: Promise<unknown> = Promise.resolve();
   private readonly stop = new AbortController();
   private session: Session | null = null;
+  /** The last answer, as the edge sent it. */
+  private answer: string | null = null;
   private token: string | undefined;
   private bytes = 0;
   /** How often in a row nothing came. Counted, because a suspended device makes no checks. */
@@ -128,20 +130,26 @@ export class Peer {
   }
 
   private async accept({ sdp, refused }: StreamsResponse): Promise<void> {
-    if (sdp) await this.connection.setRemoteDescription({ type: "answer", sdp });
+    if (sdp) await this.setAnswer(sdp);
     this.declaration.answered?.(refused.map(({ id }) => id));
+  }
+
+  private async setAnswer(answer: string): Promise<void> {
+    const { connection } = this;
+    await connection.setRemoteDescription({ type: "answer", sdp: this.answer === null ? withEarlyNomination(connection, answer) : answer });
+    this.answer = answer;
   }
 
   private async restartIce(): Promise<void> {
     const { connection, session } = this;
     let isDone = false;
     try {
-      const before = connection.remoteDescription?.sdp;
+      const before = this.answer;
       if (session && before && connection.signalingState === "stable") {
         const answer = await restart(fetch, session, await this.createOffer({ iceRestart: true }), this.token, this.stop.signal);
         if ("fragment" in answer) {
           session.etag = answer.etag;
-          await connection.setRemoteDescription({ type: "answer", sdp: withFragment(before, answer.fragment) });
+          await this.setAnswer(withFragment(before, answer.fragment));
           isDone = true;
           // The next bytes say that it works.
           this.isFlowing = false;
