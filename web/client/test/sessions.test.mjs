@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONNECT_MS, NETWORK_MS, RECOVER_MS, RESTART_MS, SETTLE_MS, STAGGER_MS, Sessions } from "../dist/media/sessions.js";
+import { CONNECT_MS, NETWORK_MS, REACH_MS, RECOVER_MS, RESTART_MS, SETTLE_MS, STAGGER_MS, Sessions } from "../dist/media/sessions.js";
 import { FULL_PAUSE_MS } from "../dist/refusals.js";
 import { Rtt } from "../dist/rtt.js";
 
@@ -289,4 +289,17 @@ test("the network is not called blocked without evidence", () => {
   const suspended = start({}, all("deaf")).run(3 * STAGGER_MS);
   suspended.now += 3_600_000;
   assert.deepEqual(errors(suspended.tell({ on: "timer" })), ["connection_lost"]);
+});
+
+test("WebRTC seems blocked from soon after an answer until ICE reaches an edge", () => {
+  for (const answerMs of [60, 300]) {
+    const { core } = new Fixture().tell({ on: "edges", urls: [A] });
+    const seemsBlocked = (now, on) => {
+      core.handle(now, { on, session: 1 });
+      return core.seemsBlocked;
+    };
+    const limit = 3 * answerMs + REACH_MS;
+    assert.deepEqual([seemsBlocked(answerMs, "answered"), core.due()], [false, limit]);
+    assert.deepEqual([seemsBlocked(limit - 1, "timer"), seemsBlocked(limit, "timer"), seemsBlocked(limit + 1, "reached")], [false, true, false]);
+  }
 });

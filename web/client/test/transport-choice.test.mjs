@@ -78,3 +78,15 @@ test("no second transport starts at once beside one that lacks bandwidth", () =>
   choice.decide(choice.due());
   assert.deepEqual(choice.running, ["webrtc", "mp4"]);
 });
+
+test("the next one starts at once beside one that seems blocked, and yields the link unless it plays", () => {
+  for (const plays of [false, true]) {
+    const choice = new TransportChoice();
+    choice.want(0, ALL);
+    choice.blocked(500, "webrtc", true);
+    assert.deepEqual(choice.running, ["webrtc", "mp4"]);
+    if (plays) choice.show(700, "mp4");
+    choice.blocked(800, "webrtc", false);
+    assert.deepEqual([choice.running, choice.due()], [plays ? ["webrtc", "mp4"] : ["webrtc"], 800 + PATIENCE_MS]);
+  }
+});

@@ -25,6 +25,8 @@ interface Events<T> {
   /** It is no longer in use, and must be closed. A viewer keeps it until the next frame is there. */
   retire(link: T): void;
   tell(phase: SessionsPhase, edge: string | null, error: Failure | null): void;
+  /** The network seems to block WebRTC, or has turned out not to. */
+  blocked?(seemsBlocked: boolean): void;
 }
 
 /** A stream that is watched or published. */
@@ -63,6 +65,8 @@ export interface EdgeSessionsOptions extends Events<Peer> {
 const LEAVING_MS = 5_000;
 
 export class EdgeSessions implements Carrier {
+  /** As last reported to `blocked`. */
+  seemsBlocked = false;
   private readonly core: Sessions;
   private readonly peers = new Map<number, Peer>();
   private current: Peer | null = null;
@@ -143,6 +147,10 @@ export class EdgeSessions implements Carrier {
     }
     this.isRunning = false;
     this.alarm.set(this.core.due());
+    if (this.seemsBlocked !== this.core.seemsBlocked) {
+      this.seemsBlocked = this.core.seemsBlocked;
+      this.options.blocked?.(this.seemsBlocked);
+    }
   }
 
   private async open(session: number, edge: string): Promise<void> {

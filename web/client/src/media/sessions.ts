@@ -19,6 +19,8 @@ import type { Refusal } from "./signalling.js";
 
 /** An attempt that is not connected by then is given up. ICE tries UDP first, then TCP. */
 export const CONNECT_MS = 6_000;
+/** After an answer, ICE gets this long before WebRTC seems blocked, and twice the time that the answer took: ICE-TCP needs two round trips. */
+export const REACH_MS = 300;
 /** The pause before the next edge is tried beside one that is not connected yet (compare RFC 8305 §5). */
 export const STAGGER_MS = 1_500;
 /**
@@ -102,6 +104,7 @@ export class Sessions {
   private answers = 0;
   /** Whether WebRTC packets have reached an edge from the present network. */
   private hasReached = false;
+  private reachBy = Infinity;
   /** The session in use is to be replaced, though it may work. */
   private isMoving = false;
   /** The session in use has to be replaced, at its own edge if no other one is better. */
@@ -147,6 +150,9 @@ export class Sessions {
 
   poll(): Output | null { return this.outputs.shift() ?? null; }
 
+  /** An edge has answered over HTTP, but ICE has not reached any in time. The attempts continue. */
+  get seemsBlocked(): boolean { return this.decided >= this.reachBy; }
+
   /** When to handle `timer` at the latest. */
   due(): number {
     if (this.phase === "closed") return Infinity;
@@ -157,7 +163,7 @@ export class Sessions {
       if (state === "silent") return since + (restart === "asked" ? patience : this.recoverMs);
       return Infinity;
     });
-    return Math.min(...[...times, good].filter((time) => time > this.decided), this.nextAttempt > this.decided ? this.nextAttempt : Infinity);
+    return Math.min(...[...times, good, this.reachBy].filter((time) => time > this.decided), this.nextAttempt > this.decided ? this.nextAttempt : Infinity);
   }
 
   private get connectMs(): number { return this.rtt.limit(CONNECT_MS, SETUP_ROUND_TRIPS); }
@@ -167,12 +173,14 @@ export class Sessions {
   /** The edge is alive, so the next one waits until this one has had time to connect. */
   private answered(now: number, session: Session): void {
     session.answer = ++this.answers;
+    if (this.phase === "connecting" && !this.hasReached) this.reachBy = Math.min(this.reachBy, now + REACH_MS + 2 * (now - session.since));
     this.nextAttempt = Math.max(this.nextAttempt, now + this.rtt.limit(STAGGER_MS, HANDSHAKE_ROUND_TRIPS));
   }
 
   /** DTLS gets a time limit of its own: with packet loss it takes seconds. */
   private reached(now: number, session: Session): void {
     this.hasReached = true;
+    this.reachBy = Infinity;
     if (session.state === "opening") session.since = now;
   }
 
@@ -304,6 +312,7 @@ export class Sessions {
     const [id, { edge }] = better;
     this.current = id;
     this.currentSince = now;
+    this.reachBy = Infinity;
     this.isMoving = this.isOutdated = false;
     this.error = null;
     this.nextAttempt = -Infinity;

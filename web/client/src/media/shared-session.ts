@@ -82,6 +82,7 @@ export class SharedSession {
       this.sessions ??= this.connect();
       this.sessions.use(this.urls);
       void this.current?.update();
+      if (this.sessions?.seemsBlocked) this.blocked(true);
     });
   }
 
@@ -111,6 +112,7 @@ export class SharedSession {
       },
       retire: (peer) => this.bundles.get(peer)?.retire(),
       tell: (phase, edge, error) => { if (sessions === this.sessions) this.tell(phase, edge, error); },
+      blocked: (seemsBlocked) => { if (sessions === this.sessions) this.blocked(seemsBlocked); },
     });
     return sessions;
   }
@@ -129,6 +131,8 @@ export class SharedSession {
     }
     if (phase === "closed") this.sessions = this.current = null;
   }
+
+  private blocked(seemsBlocked: boolean): void { for (const stream of this.wanted()) stream.blocked?.(seemsBlocked); }
 
   private separate(stream: StreamOptions): void {
     const entry = this.streams.get(stream);

@@ -2,7 +2,7 @@
 //
 // Contract: report events, then make what runs equal to `running` and handle a timer at `due()`.
 //
-// The first transport of the list is wanted. If it shows nothing for a while, or gives up, the next one runs beside it,
+// The first transport of the list is wanted. If it shows nothing for a while, seems blocked or gives up, the next one runs beside it,
 // until a better one shows something.
 
 import { Rtt } from "../rtt.js";
@@ -52,6 +52,15 @@ export class TransportChoice {
   restart(now: number, transport: Transport, isStarved: boolean): void {
     const patience = this.patience(transport);
     if (now < (this.since.get(transport) ?? -Infinity) + patience) this.since.set(transport, isStarved ? now + patience : now);
+  }
+
+  /** One that seems blocked takes no bandwidth, so the next one starts at once. If it gets through after all, those that show nothing yet stop. */
+  blocked(now: number, transport: Transport, seemsBlocked: boolean): void {
+    if (!this.since.has(transport)) return;
+    this.since.set(transport, seemsBlocked ? -Infinity : now);
+    const worse = this.wanted.slice(this.wanted.indexOf(transport) + 1);
+    if (!seemsBlocked) for (const other of worse) if (other !== this.shown) this.since.delete(other);
+    this.decide(now);
   }
 
   /** It cannot play the stream, or nothing gets through. `forGood`: asking again is useless. */
