@@ -443,6 +443,7 @@ export class Viewer extends Emitter<WatchEvent> {
         this.choice.restart(performance.now(), "webrtc", isPaused);
         this.starve("webrtc", isPaused);
       },
+      blocked: (seemsBlocked) => queueMicrotask(() => this.decide(() => this.choice.blocked(performance.now(), "webrtc", seemsBlocked))),
       // The screen closes it when the next picture is there.
       retire: () => {},
       tell: (phase, _, error) => {
