@@ -11,7 +11,7 @@ const PROBE = await readFile(new URL("start-probe.js", import.meta.url), "utf8")
 /** A start that takes longer has failed. */
 const START_MS = 20_000;
 /** The age of a stream at its first start, and of a window when it opens the link. */
-const [STREAM_AGE_MS, WINDOW_AGE_MS] = [3_000, 500];
+const [STREAM_AGE_MS, WINDOW_AGE_MS] = [3_000, 1_000];
 /** Each start is delayed by a random part of this, or it would follow the key frame that ended the previous one. */
 const KEY_FRAME_INTERVAL_MS = 2_000;
 
