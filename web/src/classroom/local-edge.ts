@@ -2,7 +2,7 @@
 
 import { timeoutSignal } from "../../client/src/abort";
 import { LOCAL_MS } from "../../client/src/edge-race";
-import { fetchPrefetched } from "../shared/prefetch";
+import { fetchPrefetched, type JsonResponse } from "../shared/prefetch";
 import type { EdgeInfo } from "./api";
 
 /** Between two searches. A school's edge may start, stop, or be allowed by the browser later. */
@@ -37,7 +37,7 @@ export class LocalEdge {
     this.found = kept ?? reached[0] ?? null;
   }
 
-  private async get(url: string, timeoutMs: number): Promise<Response> {
+  private async get(url: string, timeoutMs: number): Promise<JsonResponse> {
     const response = await this.fetch(url, { signal: timeoutSignal(timeoutMs) });
     if (!response.ok) throw new Error(`${url}: status ${response.status}`);
     return response;

@@ -3,6 +3,7 @@
 
 import { regionsOf, type Hop, type FormerLink } from "./path";
 
+declare const LAND_PATH: string;
 const NS = "http://www.w3.org/2000/svg";
 
 export interface Region { name: string; lat: number; lon: number; up: boolean }
@@ -40,7 +41,7 @@ export class WorldMap {
     this.svg.setAttribute("viewBox", box.join(" "));
     this.svg.setAttribute("preserveAspectRatio", "xMidYMid slice");
     const unit = box[2] / 100;
-    const parts: SVGElement[] = [make("use", { class: "land", href: "#land" })];
+    const parts: SVGElement[] = [make("path", { class: "land", d: LAND_PATH })];
     const line = (hop: string, attributes: Record<string, string>) => {
       const [from, to] = hop.split(">").map((region) => this.regions.get(region));
       if (from && to) parts.push(make("path", { ...attributes, d: arc(from, to), "data-hop": hop }));

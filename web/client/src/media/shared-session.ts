@@ -76,14 +76,17 @@ export class SharedSession {
   private schedule(): void {
     if (this.isScheduled) return;
     this.isScheduled = true;
-    after(0, () => {
+    const apply = () => {
       this.isScheduled = false;
       if (this.wanted().length === 0) return this.disconnect();
       this.sessions ??= this.connect();
       this.sessions.use(this.urls);
       void this.current?.update();
       if (this.sessions?.seemsBlocked) this.blocked(true);
-    });
+    };
+    // A timer would let the browser render the page before the first offer.
+    if (this.sessions) after(0, apply);
+    else queueMicrotask(apply);
   }
 
   private connect(): EdgeSessions {
