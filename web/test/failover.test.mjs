@@ -216,3 +216,13 @@ test("after a reset nothing is connected until edges are set", () => {
   test.run(50);
   assert.equal(test.core.edge, "hk");
 });
+
+test("slack delays the attempt at another edge", () => {
+  const failover = new Failover();
+  failover.slackMs = 1_500;
+  failover.setEdges(0, "a", ["b"]);
+  failover.received(0, "a", true);
+  assert.equal(failover.poll(0).do, "use");
+  assert.equal(failover.poll(SILENCE_MS + 1_499), null);
+  assert.deepEqual(failover.poll(SILENCE_MS + 1_500), { do: "connect", edge: "b" });
+});

@@ -1,6 +1,7 @@
 // Drives `RenditionChoice` for one viewer: runs its probes, and reports its switches.
 
 import { timeoutSignal } from "../abort.js";
+import { rtt } from "../rtt.js";
 import { Alarm } from "../timers.js";
 import { measureBandwidth } from "./bandwidth.js";
 import { AUDIO_ONLY, layersOf, MAIN, type Rendition, RenditionChoice } from "./rendition-choice.js";
@@ -8,6 +9,8 @@ import { AUDIO_ONLY, layersOf, MAIN, type Rendition, RenditionChoice } from "./r
 const REQUEST_MS = 10_000;
 /** A new playlist needs three segments. */
 const START_MS = 20_000;
+/** The least time between two requests for the stream's layers. */
+const LAYERS_MS = 5_000;
 
 export interface AdaptationHost {
   stream: string;
@@ -22,14 +25,14 @@ export interface AdaptationHost {
 }
 
 export class Adaptation {
-  private readonly choice = new RenditionChoice();
+  private readonly choice = new RenditionChoice(rtt);
   private readonly alarm = new Alarm(() => void this.probe());
   private readonly stop = new AbortController();
   private reported = MAIN;
-  private isAudioChosen = false;
   /** False at an edge of an older release, which has neither probes nor audio only. */
   private isSupported = true;
   private hasAsked = false;
+  private layersAt = -Infinity;
 
   constructor(private readonly host: AdaptationHost) {}
 
@@ -37,9 +40,17 @@ export class Adaptation {
 
   /** The user's choice, which overrides the measurements. */
   set audioOnly(isChosen: boolean) {
-    this.isAudioChosen = isChosen;
     this.choice.choose(isChosen && this.isSupported ? AUDIO_ONLY : MAIN);
     this.apply();
+  }
+
+  /** Requests the stream's layers. Call it before requesting media, behind which the response would wait on a slow link. */
+  async updateLayers(): Promise<void> {
+    if (performance.now() - this.layersAt < LAYERS_MS) return;
+    this.layersAt = performance.now();
+    const layers = await this.layers().catch(() => null);
+    if (layers) this.choice.setLayers(layers);
+    this.applySwitch();
   }
 
   waited(ms: number, bytes: number): void {
@@ -49,7 +60,8 @@ export class Adaptation {
     // After the media in these bytes was counted.
     queueMicrotask(() => {
       this.choice.review(performance.now());
-      if (this.choice.current !== this.reported) this.apply();
+      this.applySwitch();
+      if (this.choice.isStrained) void this.updateLayers();
     });
   }
 
@@ -60,10 +72,15 @@ export class Adaptation {
     this.alarm.set(Infinity);
   }
 
+  private get hasSwitched(): boolean { return this.choice.current.track !== this.reported.track; }
+
+  /** Without a switch the alarm stays as it is, because its probe may be running. */
+  private applySwitch(): void { if (this.hasSwitched) this.apply(); }
+
   private apply(): void {
     if (this.stop.signal.aborted) return;
     this.alarm.set(this.choice.probeAt);
-    if (this.choice.current === this.reported) return;
+    if (!this.hasSwitched) return;
     this.reported = this.choice.current;
     if (this.reported === AUDIO_ONLY) this.askSupport();
     this.host.changed();
@@ -81,12 +98,14 @@ export class Adaptation {
       this.choice.choose(MAIN);
       return this.apply();
     }
-    const layers = await this.layers().catch(() => []);
-    let bitrate = await measureBandwidth(this.choice.needed, (bytes) => this.download(bytes)).catch(() => 0);
-    const { track, limit } = this.choice.better(bitrate, layers) ?? MAIN;
+    const { probeAt } = this.choice;
+    await this.updateLayers();
+    let bitrate = this.choice.isStrained ? 0 : await measureBandwidth(this.choice.needed, (bytes) => this.download(bytes)).catch(() => 0);
+    const { track, limit } = this.choice.better(bitrate) ?? MAIN;
     if (track && limit && !await this.start(track).catch(() => false)) bitrate = 0;
-    if (this.isAudioChosen || this.choice.probeAt > performance.now()) return;
-    this.choice.probed(performance.now(), bitrate, layers);
+    // A switch in the meantime has outdated the result.
+    if (this.choice.probeAt !== probeAt) return;
+    this.choice.probed(performance.now(), bitrate);
     this.apply();
   }
 

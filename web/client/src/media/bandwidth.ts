@@ -9,10 +9,11 @@ export const STEP_MS = 250;
 /** The bandwidth in bit/s, measured no further than `enough`. `download` returns how long that many bytes took, in ms. */
 export async function measureBandwidth(enough: number, download: (bytes: number) => Promise<number>): Promise<number> {
   // The first request may have to open a connection.
-  let roundTrip = Math.min(await download(0), await download(0));
+  let roundTrip = await download(0);
   for (let bytes = FIRST_BYTES; ; bytes *= 2) {
     const elapsed = await download(bytes);
-    roundTrip = Math.min(roundTrip, elapsed);
+    // Media that is catching up delays the first round trips.
+    roundTrip = Math.min(roundTrip, elapsed, await download(0));
     // A short burst says little about a link.
     const bitrate = 8_000 * bytes / Math.max(elapsed - roundTrip, STEP_MS);
     if (bitrate >= enough || elapsed - roundTrip > STEP_MS || bytes >= MAX_BYTES) return bitrate;

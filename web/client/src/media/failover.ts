@@ -18,6 +18,8 @@ export const SILENCE_MS = 450;
 export const STAGGER_MS = 500;
 /** An attempt that has not delivered by then is dropped. An edge that has to subscribe first needs two round trips of the path. */
 export const ATTEMPT_MS = 3_000;
+/** Extends these limits on a narrow link, where a second connection would slow down the first. */
+export const NARROW_SLACK_MS = 1_500;
 /** Most parallel attempts, not counting the edge in use. */
 export const MAX_ATTEMPTS = 2;
 /** The least time between two attempts at the same edge. */
@@ -54,6 +56,8 @@ const RECOVERED = "recovered";
 const CHOSEN = "selected";
 
 export class Failover {
+  /** Added to the time limits. Poll after changing it. */
+  slackMs = 0;
   private edges: string[] = [];
   private preferred: string | null = null;
   private active: string | null = null;
@@ -71,10 +75,10 @@ export class Failover {
   constructor(private readonly rtt = new Rtt()) {}
 
   /** TCP delivers nothing while it repairs a loss. */
-  private get silenceMs(): number { return this.rtt.limit(SILENCE_MS, 2); }
-  private get staggerMs(): number { return this.rtt.limit(STAGGER_MS, REQUEST_ROUND_TRIPS); }
+  private get silenceMs(): number { return this.rtt.limit(SILENCE_MS + this.slackMs, 2); }
+  private get staggerMs(): number { return this.rtt.limit(STAGGER_MS + this.slackMs, REQUEST_ROUND_TRIPS); }
   /** After the request, a key frame must pass through TCP's slow start. */
-  private get attemptMs(): number { return this.rtt.limit(ATTEMPT_MS, 2 * REQUEST_ROUND_TRIPS); }
+  private get attemptMs(): number { return this.rtt.limit(ATTEMPT_MS + this.slackMs, 2 * REQUEST_ROUND_TRIPS); }
 
   /** The edge in use. */
   get edge(): string | null { return this.active; }

@@ -30,10 +30,11 @@ export interface FeedEvents {
 export interface Sink {
   begin(media: MediaInfo): void;
   stamp(stamp: Stamp): void;
-  append(data: Uint8Array): void;
+  /** `mediaS`: the decode time of a `moof`; null for other boxes. */
+  append(data: Uint8Array, mediaS: number | null): void;
 }
 
-type Item = { begin: MediaInfo } | { stamp: Stamp } | { append: Uint8Array };
+type Item = { begin: MediaInfo } | { stamp: Stamp } | { append: Uint8Array; mediaS: number | null };
 
 export class Feed {
   private readonly stop = new AbortController();
@@ -92,8 +93,8 @@ export class Feed {
           const { track, wallMs, media } = producerTime(data);
           const scale = this.scales.get(track);
           if (scale) this.put({ stamp: { wallMs, mediaS: media / scale } });
-        } else this.put({ append: data });
-        if (type === "moof") this.reportMedia(data);
+        } else if (type === "moof") this.putFragment(data);
+        else this.put({ append: data, mediaS: null });
       }
     }
   }
@@ -109,13 +110,14 @@ export class Feed {
   private pass(sink: Sink, item: Item): void {
     if ("begin" in item) sink.begin(item.begin);
     else if ("stamp" in item) sink.stamp(item.stamp);
-    else sink.append(item.append);
+    else sink.append(item.append, item.mediaS);
   }
 
-  private reportMedia(moof: Uint8Array): void {
+  private putFragment(moof: Uint8Array): void {
     const time = decodeTime(moof);
     const scale = time && this.scales.get(time.track);
     const mediaS = scale ? time.media / scale : null;
+    this.put({ append: moof, mediaS });
     this.events.media(this.last && mediaS !== null ? this.last.wallMs + (mediaS - this.last.mediaS) * 1_000 : null, mediaS);
   }
 }

@@ -29,6 +29,8 @@ export interface Answer {
 export class HlsEdges {
   /** Called for each chunk of a segment or part, with the time that it took beyond a round trip. */
   onChunk: (ms: number, bytes: number) => void = () => {};
+  /** Added to the silence after which the next edge is asked, in ms. */
+  slackMs = 0;
   /** The least time until a response began, in ms. */
   private roundTrip = Infinity;
   /** In the order in which they are asked. */
@@ -91,7 +93,7 @@ export class HlsEdges {
   /** Asks the edge in use, and another one whenever one fails or all are silent. */
   private race(file: string, signal: AbortSignal): Promise<Answer> {
     const [inUse = "", ...others] = this.edges;
-    const patience = rtt.limit(waitsForSegments(file) ? SEGMENTS_SILENCE_MS : SILENCE_MS, 2);
+    const patience = this.slackMs + rtt.limit(waitsForSegments(file) ? SEGMENTS_SILENCE_MS : SILENCE_MS, 2);
     const asked = new Set<string>();
     const done = new AbortController();
     let cancelWait: Cancel | undefined;

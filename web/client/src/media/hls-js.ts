@@ -1,28 +1,38 @@
 // Low-latency HLS in a video element, played by hls.js.
 
 import type Hls from "hls.js";
-import type { Fragment, Part } from "hls.js";
+import type { Fragment, LevelDetails, Part } from "hls.js";
 import { listen } from "../abort.js";
 import type { HlsEdges } from "./hls-edges.js";
 import { FOLDER, loaderOf } from "./hls-loader.js";
 import { LiveLag, TARGET } from "./live-lag.js";
 import { type CreateP2pPlayer, loadP2p, type P2pOptions } from "./p2p.js";
-import { continuation, type Playback } from "./playback.js";
+import { handoverOf, type Playback } from "./playback.js";
 import { StallDetector } from "./recovery.js";
 import { AUDIO_ONLY, type Rendition } from "./rendition-choice.js";
 
 /** It does not catch up with less buffer than this, in seconds: the next part may be late. */
 const MIN_BUFFER = 0.5;
-/** How much further behind than the playlist recommends it may be before it skips ahead, in seconds. */
-const MAX_LAG = 2.5;
+/** How much further behind than the playlist recommends it may be before it skips ahead, in seconds: usually, and after a handover. */
+const MAX_LAG = { usual: 2.5, continued: 5 };
 /** How much further behind it stays after each stall, in seconds. */
 const STALL_MARGIN = 0.2;
+/**
+ * A lower resolution loads whole segments if they are at most this long, in seconds. Parts are loaded one after another, and
+ * on a link with packet loss or a full queue each takes longer than it lasts.
+ */
+const MAX_WHOLE_SEGMENT = 3;
+/** The start position has to be inside the playlist, by this many seconds. */
+const MIN_START_LAG = 0.05;
 /** How much played media is kept, in seconds. By itself hls.js keeps the whole lesson. */
 const KEEP_BEHIND = 10;
 
 const bufferedEnd = ({ buffered }: HTMLVideoElement) => (buffered.length > 0 ? buffered.end(buffered.length - 1) : 0);
 
 export class HlsJsPlayback implements Playback {
+  readonly handover: number | undefined;
+  /** The origin's wall clock at the handover, in ms. */
+  private readonly startDate: number | null = null;
   private readonly listening = new AbortController();
   private readonly stall = new StallDetector();
   private hls: Hls | null = null;
@@ -35,8 +45,10 @@ export class HlsJsPlayback implements Playback {
   constructor(
     private readonly video: HTMLVideoElement, load: () => Promise<unknown>, edges: HlsEdges, private readonly failed: (why: string) => void,
     private readonly p2p: P2pOptions, private readonly rendition: Rendition, private readonly requested: (ms: number) => void,
-    private replaced?: HlsJsPlayback,
+    replaced?: HlsJsPlayback,
   ) {
+    this.handover = replaced && handoverOf(replaced.video);
+    if (replaced && this.handover !== undefined) this.startDate = replaced.originTime(this.handover);
     const { signal } = this.listening;
     listen(video, "error", () => this.fail(video.error?.message || "media decoding failed"), { signal });
     listen(video, "ended", () => this.fail("the stream ended"), { signal });
@@ -59,7 +71,8 @@ export class HlsJsPlayback implements Playback {
     if (!hls || video.paused) return;
     if (this.stall.check(video.currentTime, hasNewMedia)) return this.fail("playback stalled");
     const live = hls.liveSyncPosition;
-    if (live !== null && video.played.length > 0 && live - video.currentTime > MAX_LAG) video.currentTime = live;
+    const maxLag = this.startDate === null ? MAX_LAG.usual : MAX_LAG.continued;
+    if (live !== null && video.played.length > 0 && live - video.currentTime > maxLag) video.currentTime = live;
   }
 
   /** Frees the link. What is buffered plays on until `close`. */
@@ -72,7 +85,6 @@ export class HlsJsPlayback implements Playback {
     this.listening.abort();
     this.hls?.destroy();
     this.hls = null;
-    this.replaced = undefined;
   }
 
   private start(Library: typeof Hls, edges: HlsEdges, withPeers: CreateP2pPlayer | null): void {
@@ -80,13 +92,15 @@ export class HlsJsPlayback implements Playback {
       loader: loaderOf(edges),
       // Fragmented MP4 goes to the browser as it is: a worker would have nothing to do.
       enableWorker: false,
+      autoStartLoad: this.startDate === null,
       liveSyncOnStallIncrease: STALL_MARGIN,
       backBufferLength: KEEP_BEHIND,
     };
     const hls = this.hls = withPeers?.(Library, config, { get: (file, signal) => edges.get(file, signal), tracker: this.p2p.tracker }) ?? new Library(config);
-    hls.on(Library.Events.BUFFER_APPENDED, () => {
-      this.hasNewMedia = true;
-      this.follow(hls);
+    hls.on(Library.Events.BUFFER_APPENDED, () => { this.hasNewMedia = true; });
+    hls.on(Library.Events.MANIFEST_LOADED, (_, { levels: [level] }) => {
+      if (level?.details) this.configure(hls, level.details);
+      if (!config.autoStartLoad) hls.startLoad(hls.config.startPosition);
     });
     // Of several parts in a row, only the first has a FRAG_LOADING event.
     let counted: object | undefined;
@@ -120,19 +134,13 @@ export class HlsJsPlayback implements Playback {
     }, { signal });
   }
 
-  /** Keeps to the position of the replaced playback until media for it has arrived. */
-  private follow(hls: Hls): void {
-    const { replaced, video } = this;
-    const date = replaced && continuation(replaced, replaced.video);
-    const first = hls.latestLevelDetails?.fragments[0];
-    if (!date || !first?.programDateTime || !this.hasPictures) {
-      this.replaced = undefined;
-      return;
-    }
-    const position = first.start + (date - first.programDateTime) / 1_000;
-    const isNear = Math.abs(position - (hls.liveSyncPosition ?? Infinity)) < MAX_LAG;
-    const isBuffered = bufferedEnd(video) > video.currentTime;
-    if (isNear && (!isBuffered || video.currentTime === 0)) video.currentTime = position;
+  /** Sets what is loaded, once the first playlist is known. A player with peers has its own position. */
+  private configure({ config }: Hls, { fragments, targetduration, edge }: LevelDetails): void {
+    if (!config.lowLatencyMode) return;
+    if (this.rendition.track !== null && this.hasPictures && targetduration <= MAX_WHOLE_SEGMENT) config.lowLatencyMode = false;
+    const [last] = fragments.slice(-1);
+    if (this.startDate === null || !last?.programDateTime) return;
+    config.startPosition = Math.min(last.start + (this.startDate - last.programDateTime) / 1_000, edge - MIN_START_LAG);
   }
 
   /** The element keeps its last picture until `close`. */

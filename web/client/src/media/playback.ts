@@ -7,6 +7,8 @@ import { type Cancel, every } from "../timers.js";
 export interface Playback {
   /** False: sound alone, so no picture is waited for. */
   readonly hasPictures: boolean;
+  /** If it continues the playback in front: the media time of that one at which it takes over. */
+  readonly handover?: number;
   /** The origin's wall clock at a media time, in ms; null if unknown. */
   originTime(mediaS: number): number | null;
   /** Called once a second. */
@@ -15,12 +17,15 @@ export interface Playback {
   close(): void;
 }
 
-/** How long a seek within the buffer takes, in seconds. */
-const SEEK_S = 0.1;
+/** A browser stalls about this long before the end of its buffer, in seconds. */
+const UNPLAYED_S = 0.1;
+/** The longest time for which a replaced rendition plays on, in seconds. */
+const MAX_HANDOVER_S = 3;
 
-/** The origin's wall clock at which another rendition has to continue this element, so that no speech is repeated or left out. */
-export function continuation(playback: Playback, video: HTMLVideoElement): number | null {
-  return playback.originTime(video.currentTime + (isPlaying(video) ? SEEK_S : 0));
+/** The media time at which another rendition continues this element: as late as possible, so that it has time to load. */
+export function handoverOf({ buffered, currentTime, paused }: HTMLVideoElement): number | undefined {
+  if (paused || buffered.length === 0) return undefined;
+  return Math.max(currentTime, Math.min(buffered.end(buffered.length - 1) - UNPLAYED_S, currentTime + MAX_HANDOVER_S));
 }
 
 export const isPlaying = (video: HTMLVideoElement) => !video.paused && video.readyState >= HTMLMediaElement.HAVE_FUTURE_DATA;

@@ -4,7 +4,7 @@
 import type { LongspanError } from "../error.js";
 import { requestTimeout, rtt } from "../rtt.js";
 import { Alarm } from "../timers.js";
-import { Failover } from "./failover.js";
+import { Failover, NARROW_SLACK_MS } from "./failover.js";
 import { Feed, type MediaInfo, type Sink, type Stamp } from "./feed.js";
 import type { Throughput } from "./playback.js";
 import type { Screen } from "./screen.js";
@@ -30,8 +30,8 @@ const PROBE_MS = 1_000;
 /** A larger step between two decode times is a discontinuity, in seconds. */
 const MAX_STEP_S = 3;
 
-/** A new init segment counts as this much media: the pause before it is the publisher's, not the link's. */
-const RESTART_MS = 1_000;
+/** From the first byte until this much media has arrived, the link may be narrow. */
+const PROOF_MS = 500;
 
 interface Connection { feed: Feed; first: number | null; lastBytes: number; newestS: number | null }
 
@@ -44,10 +44,12 @@ export class Player {
   private readonly alarm = new Alarm(() => this.step());
   /** The connection whose media is shown. */
   private shown: Connection | null = null;
+  /** The duration of the media received so far; null before the first byte. */
+  private deliveredMs: number | null = null;
 
   /** `isNarrow`: the link has no room for the main video, so more is buffered. */
-  constructor(screen: Screen, private readonly addresses: Addresses, private readonly events: PlayerEvents, isNarrow = false) {
-    this.sink = new ScreenSink(screen, isNarrow, () => events.delivered(RESTART_MS));
+  constructor(screen: Screen, private readonly addresses: Addresses, private readonly events: PlayerEvents, private readonly isNarrow = false) {
+    this.sink = new ScreenSink(screen, isNarrow);
   }
 
   /** Plays from the first of these edges that works. */
@@ -63,8 +65,11 @@ export class Player {
     this.alarm.set(Infinity);
   }
 
+  private get slackMs(): number { return this.isNarrow || (this.deliveredMs ?? Infinity) < PROOF_MS ? NARROW_SLACK_MS : 0; }
+
   private step(): void {
     const now = performance.now();
+    this.core.slackMs = this.slackMs;
     for (let action = this.core.poll(now); action !== null; action = this.core.poll(now)) {
       if (action.do === "connect") this.connect(action.edge);
       else if (action.do === "drop") this.drop(action.edge);
@@ -107,13 +112,17 @@ export class Player {
       this.events.waited(now - connection.lastBytes, bytes);
     }
     connection.lastBytes = now;
+    this.deliveredMs ??= 0;
   }
 
   private advance(connection: Connection, mediaS: number): void {
     const step = mediaS - (connection.newestS ?? mediaS);
     const isJump = Math.abs(step) > MAX_STEP_S;
     if (step >= 0 || isJump) connection.newestS = mediaS;
-    if (step > 0 && !isJump && connection === this.shown) this.events.delivered(1_000 * step);
+    if (step <= 0 || isJump || connection !== this.shown) return;
+    this.events.delivered(1_000 * step);
+    this.deliveredMs = (this.deliveredMs ?? 0) + 1_000 * step;
+    if (this.core.slackMs !== this.slackMs) this.step();
   }
 
   private media(edge: string, connection: Connection, originMs: number | null): void {
@@ -152,10 +161,9 @@ class ScreenSink implements Sink {
   private timeline: Timeline | null = null;
   private isFirst = true;
 
-  constructor(private readonly screen: Screen, private readonly isNarrow: boolean, private readonly began: () => void) {}
+  constructor(private readonly screen: Screen, private readonly isNarrow: boolean) {}
 
   begin(media: MediaInfo): void {
-    this.began();
     const unknown = media.codecs.filter((codec) => !playsInMp4(codec));
     this.timeline = null;
     if (unknown.length > 0) this.screen.refuse(unknown.join(", "));
@@ -163,12 +171,12 @@ class ScreenSink implements Sink {
   }
 
   stamp(stamp: Stamp): void { this.timeline?.stamp(stamp); }
-  append(data: Uint8Array): void { this.timeline?.append(data); }
+  append(data: Uint8Array, mediaS: number | null): void { this.timeline?.append(data, mediaS); }
 
-  /** What is shown before the first timeline is another rendition. */
+  /** What is shown before the first timeline is another rendition. A narrow link keeps its buffer across edges, too. */
   private replaced(): Timeline | undefined {
     const { isFirst, screen: { playing } } = this;
     this.isFirst = false;
-    return isFirst && playing instanceof Timeline ? playing : undefined;
+    return (isFirst || this.isNarrow) && playing instanceof Timeline ? playing : undefined;
   }
 }

@@ -1,9 +1,13 @@
 // Decides which rendition is played over MP4 and HLS. Pure: time is an argument, in ms.
 //
-// Contract: report what arrives (`waited`, `delivered`), call `review`, and measure the bandwidth at `probeAt`.
+// Contract: report the stream's layers and what arrives (`waited`, `delivered`), call `review`, and measure the bandwidth
+// at `probeAt`.
 //
-// A connection that falls behind goes straight to audio only: a lower resolution that does not fit either would cost
-// further seconds of speech. The way up is measured, so that no video is tried that cannot fit.
+// A switch wastes the video that is on its way, so the resolution is lowered early. It is raised only after several
+// probes, because a mobile link that is fast for a moment often fades again. Video is paused late, and resumes after one probe.
+
+import { Rtt } from "../rtt.js";
+import { Backlog } from "./backlog.js";
 
 /**
  * `track`: null for the main video. `share`: its bitrate as a part of the main video's. `limit`: the highest bitrate of a
@@ -14,87 +18,156 @@ export interface Rendition { track: string | null; share: number; limit?: number
 export const MAIN: Rendition = { track: null, share: 1 };
 export const AUDIO_ONLY: Rendition = { track: "audio", share: 0 };
 
-/** A connection is too slow once receiving has taken this much longer than the received media lasts. */
-export const MAX_BACKLOG_MS = 800;
-/** The most that one silence adds to the backlog. An outage is a matter for failover. */
-const MAX_WAIT_MS = 500;
-/** Media counts this much longer than it lasts, so that old outages are forgotten. */
-const FORGIVENESS = 1.05;
-/** By this factor the bandwidth must exceed a rendition's bitrate. */
-const HEADROOM = 1.25;
-/** The same for a transcoded one, whose limit lacks the container. Probes run beside the audio. */
-const TRANSCODED_HEADROOM = 1.5;
-/** Assumed until the main video was received, in bit/s. */
-const USUAL_BITRATE = 1_000_000;
+/** How far a connection may fall behind before the resolution is lowered, and before video is paused. */
+const MAX_BACKLOG_MS = { lower: 200, pause: 1_000 };
+/** A new connection has this long, and the round trips of TCP's slow start, for its first key frame. */
+const START_MS = 700;
+const START_ROUND_TRIPS = 4;
+/** By this factor the bandwidth must exceed a rendition's bitrate. Paused video resumes with less. */
+const HEADROOM = { usual: 1.5, resume: 1.25 };
+/** What audio and the container add to every rendition, in bit/s. */
+const OVERHEAD = 100_000;
 /** The bitrate is an average over about this long. */
 const AVERAGE_MS = 20_000;
-/** The pause between probes doubles from the first to the longest. */
-export const PROBE_MS = 4_000;
-export const MAX_PROBE_MS = 16_000;
-/** A rendition that fails within this time of being chosen was misjudged, which doubles the pause before the next probe. */
-export const PROBATION_MS = 30_000;
-export const MAX_HOLD_MS = 256_000;
+/** The average begins with these values, because a part of the first key frame may be all that a slow link has delivered. */
+const PRIOR = { bits: 150_000, mediaMs: 600 };
+/** The pause between probes grows by the shortest one with each that finds no room. */
+export const PROBE_MS = 2_000;
+const MAX_PROBE_MS = 10_000;
+/** After a switch down, the link is busy for about this long with the old video and with catching up. */
+export const SETTLE_MS = 2_000;
+/** So many probes in a row must have room for a higher resolution. */
+const CONFIRMATIONS = 3;
+/** A rendition that fails within this time of being chosen was misjudged, which triples the pause before the next probe. */
+const PROBATION_MS = 30_000;
+export const MAX_HOLD_MS = 120_000;
 
 export class RenditionChoice {
   current = MAIN;
   /** When to measure the bandwidth. */
   probeAt = Infinity;
-  private backlog = 0;
-  /** Recently received, scaled to the main video. */
-  private bits = 0;
-  private mediaMs = 0;
+  /** The connection is halfway to a lower resolution, so a probe would do harm. */
+  isStrained = false;
+  /** The video renditions, best first. */
+  private videos = [MAIN];
+  private backlog = new Backlog();
+  /** Recently received video, scaled to the main video. */
+  private bits = PRIOR.bits;
+  private mediaMs = PRIOR.mediaMs;
+  /** The results of the latest probes, if they had room for a better rendition. */
+  private probes: number[] = [];
   private pause = PROBE_MS;
   private hold = PROBE_MS;
+  /** When the current rendition replaced a lower one. */
   private raisedAt = -Infinity;
 
-  /** The bandwidth that the main video needs, in bit/s. */
-  get needed(): number { return HEADROOM * (this.bits > 0 ? this.bits / Math.max(1, this.mediaMs / 1_000) : USUAL_BITRATE); }
+  constructor(private readonly rtt = new Rtt()) {}
+
+  /** The most bandwidth that the next probe has to find, in bit/s. */
+  get needed(): number { return this.required(this.candidates[0] ?? MAIN); }
+
+  /** Sets the stream's lower resolutions. */
+  setLayers(layers: readonly Rendition[]): void {
+    this.videos = [MAIN, ...layers].sort((a, b) => b.share - a.share);
+    if (this.current === AUDIO_ONLY) return;
+    const listed = this.videos.find(({ track }) => track === this.current.track);
+    if (listed) this.current = listed;
+    else this.choose(MAIN);
+  }
 
   /** These bytes took `ms` to arrive. */
   waited(ms: number, bytes: number): void {
     if (this.current === AUDIO_ONLY) return;
-    this.backlog += Math.min(ms, MAX_WAIT_MS);
-    this.bits += 8 * bytes / this.current.share;
+    this.backlog.waited(ms, bytes);
+    if (!this.current.limit) this.bits += 8 * bytes / this.current.share;
   }
 
   /** Media of this duration begins to arrive. */
   delivered(ms: number): void {
     if (this.current === AUDIO_ONLY) return;
-    this.backlog = Math.max(0, this.backlog) - ms * FORGIVENESS;
+    this.backlog.delivered(ms);
+    // A transcoded rendition says nothing about the bitrate of its source.
+    if (this.current.limit) return;
+    this.bits -= OVERHEAD * ms / 1_000 / this.current.share;
     this.mediaMs += ms;
     if (this.mediaMs > AVERAGE_MS) [this.bits, this.mediaMs] = [this.bits / 2, this.mediaMs / 2];
   }
 
   review(now: number): void {
-    if (this.backlog <= MAX_BACKLOG_MS) return;
-    this.hold = now - this.raisedAt < PROBATION_MS ? Math.min(4 * this.hold, MAX_HOLD_MS) : PROBE_MS;
-    this.choose(AUDIO_ONLY);
-    this.probeAt = now + this.hold;
+    const lower = this.lower();
+    if (!lower) return;
+    this.hold = now - this.raisedAt < PROBATION_MS ? Math.min(3 * this.hold, MAX_HOLD_MS) : PROBE_MS;
+    this.choose(lower);
+    this.probeAt = now + SETTLE_MS + this.hold;
   }
 
-  /** The best rendition that fits into `bitrate`, if that is better than the current one. */
-  better(bitrate: number, layers: readonly Rendition[]): Rendition | undefined {
-    const fits = ({ share, limit }: Rendition) => (limit ? TRANSCODED_HEADROOM * limit : share * this.needed) <= bitrate;
-    return [MAIN, ...layers].sort((a, b) => b.share - a.share).find((it) => it.share > this.current.share && fits(it));
+  /** The rendition to switch up to if the next probe finds `bitrate`. */
+  better(bitrate: number): Rendition | undefined {
+    const isConfirmed = this.current === AUDIO_ONLY || this.probes.length + 1 >= CONFIRMATIONS;
+    return isConfirmed ? this.fitting(this.candidates, Math.min(bitrate, ...this.probes)) : undefined;
   }
 
-  /** A probe has found `bitrate`, in bit/s. `layers`: the stream's lower resolutions. */
-  probed(now: number, bitrate: number, layers: readonly Rendition[]): void {
-    const best = this.better(bitrate, layers);
+  /** A probe has found `bitrate`, in bit/s. */
+  probed(now: number, bitrate: number): void {
+    const best = this.better(bitrate);
     if (best) {
       this.choose(best);
       this.raisedAt = now;
+    } else if (this.fitting(this.candidates, bitrate)) {
+      this.probes = [...this.probes, bitrate].slice(1 - CONFIRMATIONS);
+    } else {
+      this.probes = [];
+      this.pause = Math.min(this.pause + PROBE_MS, MAX_PROBE_MS);
     }
-    this.pause = Math.min(2 * this.pause, MAX_PROBE_MS);
-    this.probeAt = this.current === MAIN ? Infinity : now + this.pause;
+    this.probeAt = this.current === MAIN ? Infinity : now + (this.probes.length > 0 ? PROBE_MS : this.pause);
   }
 
   /** Switches without a measurement, and schedules none. */
   choose(rendition: Rendition): void {
     this.current = rendition;
-    this.backlog = 0;
+    this.backlog = new Backlog();
+    this.isStrained = false;
+    this.probes = [];
     this.pause = PROBE_MS;
     this.probeAt = Infinity;
+    this.raisedAt = -Infinity;
+  }
+
+  /** The rendition to switch down to, if that is due. */
+  private lower(): Rendition | undefined {
+    const { worst: { behindMs, throughput }, whole } = this.backlog.periods();
+    this.isStrained = behindMs > MAX_BACKLOG_MS.lower / 2;
+    if (behindMs <= MAX_BACKLOG_MS.lower || whole.waitedMs < this.rtt.limit(START_MS, START_ROUND_TRIPS)) return undefined;
+    // A transcoder takes seconds to start, during which audio has to play.
+    const layers = this.videos.filter(({ share, limit }) => share < this.current.share && !limit);
+    const [lowest] = layers.slice(-1);
+    // A fade may be over soon, unlike a link that has been too slow all along.
+    const floor = lowest ?? this.current;
+    if (floor !== MAIN && whole.behindMs > MAX_BACKLOG_MS.lower && HEADROOM.resume * whole.throughput < this.bitrate(floor)) return AUDIO_ONLY;
+    const isFarBehind = behindMs > MAX_BACKLOG_MS.pause;
+    if (!lowest) return isFarBehind ? AUDIO_ONLY : undefined;
+    // A large key frame delays media also on a link that is fast enough.
+    if (!isFarBehind && throughput > this.bitrate(this.current)) return undefined;
+    return this.fitting(layers, throughput) ?? lowest;
+  }
+
+  /** The renditions that a probe can lead to, best first. */
+  private get candidates(): Rendition[] {
+    return this.current === AUDIO_ONLY ? this.videos.slice(-1) : this.videos.filter(({ share }) => share > this.current.share);
+  }
+
+  private fitting(renditions: Rendition[], bandwidth: number): Rendition | undefined {
+    return renditions.find((rendition) => this.required(rendition) <= bandwidth);
+  }
+
+  private required(rendition: Rendition): number {
+    // A transcoder mostly stays below its limit, which leaves room for the overhead.
+    if (rendition.limit) return HEADROOM.usual * rendition.limit;
+    return HEADROOM[this.current === AUDIO_ONLY ? "resume" : "usual"] * this.bitrate(rendition);
+  }
+
+  private bitrate({ share, limit }: Rendition): number {
+    return OVERHEAD + (limit ?? share * 1_000 * Math.max(0, this.bits) / this.mediaMs);
   }
 }
 

@@ -43,6 +43,8 @@ export class Screen {
   private target: Playback | null = null;
   private readonly backoff = new Backoff();
   private cancelRestart: Cancel | undefined;
+  /** Set while the next playback loads, paused, until its handover. */
+  private cancelHold: Cancel | undefined;
   private readonly stopChecks: Cancel;
   private readonly listening = new AbortController();
   private isMuted = true;
@@ -59,7 +61,7 @@ export class Screen {
     const { signal } = this.listening;
     for (const video of [this.front, this.back]) {
       this.watchFrames(video);
-      listen(video, "timeupdate", () => this.played(video), { signal });
+      for (const event of ["playing", "timeupdate"]) listen(video, event, () => this.played(video), { signal });
     }
     this.stopChecks = every(CHECK_MS, () => {
       this.checkStill();
@@ -71,8 +73,7 @@ export class Screen {
 
   /** Prepares something new, and shows it with its first picture. */
   show(start: Start): void {
-    this.cancelRestart?.();
-    this.next?.close();
+    this.dropNext();
     const playback: Playback = start(this.back, (why) => {
       // Errors of something that is being replaced do not matter.
       if (playback !== this.target) return;
@@ -81,23 +82,23 @@ export class Screen {
       this.cancelRestart = after(pause, () => this.show(start));
     });
     this.next = this.target = playback;
-    this.play(this.back);
+    this.back.autoplay = playback.handover === undefined;
+    if (playback.handover === undefined) this.play(this.back);
+    else this.holdUntil(playback.handover);
   }
 
   /** What was to be shown cannot be played. */
   refuse(detail: string): void {
-    this.cancelRestart?.();
-    this.next?.close();
+    this.dropNext();
     this.next = this.target = null;
     this.events.problem({ code: "unsupported", detail });
   }
 
   /** Ends playback and removes the elements. */
   close(): void {
-    this.cancelRestart?.();
     this.stopChecks();
     this.listening.abort();
-    this.next?.close();
+    this.dropNext();
     this.current?.close();
     this.next = this.current = this.target = null;
     this.layer.replaceChildren();
@@ -112,6 +113,24 @@ export class Screen {
   /** Applies to the element in front. */
   get muted(): boolean { return this.isMuted; }
   set muted(muted: boolean) { this.isMuted = this.front.muted = muted; }
+
+  private dropNext(): void {
+    this.cancelRestart?.();
+    this.cancelHold?.();
+    this.cancelHold = undefined;
+    this.next?.close();
+  }
+
+  /** Starts the next playback when the one in front is at this media time. */
+  private holdUntil(handover: number): void {
+    const { front, back } = this;
+    back.pause();
+    this.cancelHold = after(1_000 * (handover - front.currentTime) / front.playbackRate, () => {
+      this.cancelHold = undefined;
+      this.play(back);
+      if (isPlaying(back)) this.swap();
+    });
+  }
 
   private swap(): void {
     this.back.muted = this.isMuted;
@@ -151,7 +170,7 @@ export class Screen {
   private check(): void {
     if (document.hidden && this.isMuted) return;
     if (this.current && this.front.paused) this.play(this.front);
-    if (this.next && this.back.paused) this.play(this.back);
+    if (this.next && !this.cancelHold && this.back.paused) this.play(this.back);
     this.target?.check();
   }
 
@@ -168,7 +187,7 @@ export class Screen {
 
   private watchFrames(video: HTMLVideoElement): void {
     const onFrame = (_: number, frame: VideoFrameCallbackMetadata) => {
-      if (video === this.back && this.next) this.swap();
+      if (video === this.back && this.next && !this.cancelHold) this.swap();
       if (video === this.front) {
         if (this.still >= MAX_STILL[this.content]) this.events.problem(null);
         this.still = 0;

@@ -4,13 +4,13 @@ import { listen } from "../abort.js";
 import type { MediaInfo, Stamp } from "./feed.js";
 import { LiveLag, TARGET } from "./live-lag.js";
 import { join } from "./mp4.js";
-import { continuation, isPlaying, type Playback } from "./playback.js";
+import { handoverOf, type Playback } from "./playback.js";
 import { StallDetector } from "./recovery.js";
 
 /** Added to the lag on a narrow link, where bandwidth probes and packet loss delay media. In seconds. */
-const NARROW_MARGIN = 0.8;
-/** A rendition continues the one that it replaces if that is at most this far behind, in seconds. */
-const MAX_INHERITED_LAG = 3;
+const NARROW_MARGIN = 1.3;
+/** A rendition continues the one that it replaces if that is at most this far away, in seconds. */
+const MAX_HANDOVER_DISTANCE = 4;
 /** How much played media is kept, in seconds: the decoder may still need it. */
 const KEEP_BEHIND = 10;
 /** Most media that waits for the browser, in bytes. More makes the timeline fail. */
@@ -23,19 +23,20 @@ export const LiveSource: typeof MediaSource | undefined = globalThis.MediaSource
 export const playsInMp4 = (codec: string) => LiveSource?.isTypeSupported(`video/mp4; codecs="${codec}"`) ?? false;
 
 export class Timeline implements Playback {
+  readonly handover: number | undefined;
   private readonly source = new LiveSource!();
   private readonly url = URL.createObjectURL(this.source);
   private readonly listening = new AbortController();
   private readonly stall = new StallDetector();
-  private readonly lag = new LiveLag(performance.now() / 1_000);
+  private readonly lag: LiveLag;
   private buffer: SourceBuffer | null = null;
   private queue: Uint8Array[];
   private queued = 0;
   private stamps: Stamp[] = [];
   private hasNewMedia = false;
   private hasEnded = false;
-  /** Added to the largest lag, until playback has caught up with the lag of the replaced rendition. */
-  private inheritedLag = 0;
+  /** The decode time of the newest fragment. */
+  private newestS: number | null = null;
 
   /**
    * `failed` is called at most once. The timeline ignores media after it.
@@ -46,6 +47,10 @@ export class Timeline implements Playback {
     private readonly isNarrow = false, private replaced?: Timeline,
   ) {
     this.queue = [...media.init];
+    if (replaced && !replaced.hasEnded) this.handover = handoverOf(replaced.video);
+    this.lag = replaced?.lag ?? new LiveLag(performance.now() / 1_000);
+    // One switch is often followed by another, which needs the buffer.
+    if (replaced) this.lag.stalled(performance.now() / 1_000);
     const { signal } = this.listening;
     listen(this.source, "sourceopen", () => this.attempt(() => {
       this.buffer = this.source.addSourceBuffer(`video/mp4; codecs="${media.codecs.join(",")}"`);
@@ -60,8 +65,9 @@ export class Timeline implements Playback {
 
   get hasPictures(): boolean { return this.media.codecs.some((codec) => !/^(mp4a|opus)/.test(codec)); }
 
-  append(data: Uint8Array): void {
+  append(data: Uint8Array, mediaS: number | null): void {
     if (this.hasEnded) return;
+    this.newestS = mediaS ?? this.newestS;
     this.queue.push(data);
     this.queued += data.length;
     if (this.queued > MAX_QUEUED) return this.fail("the media buffer is full");
@@ -105,11 +111,13 @@ export class Timeline implements Playback {
   }
 
   /** Where to continue the replaced rendition, as a media time; null if there is none to continue. */
-  private get handover(): number | null {
-    const { replaced, stamps: [first] } = this;
-    const wallMs = replaced && !replaced.hasEnded ? continuation(replaced, replaced.video) : null;
-    if (wallMs === null || !first || Math.abs(wallMs - first.wallMs) > 1_000 * MAX_INHERITED_LAG) return null;
-    return first.mediaS + (wallMs - first.wallMs) / 1_000;
+  private get startPosition(): number | null {
+    const { replaced, handover, newestS, stamps: [first] } = this;
+    if (!replaced || handover === undefined) return null;
+    const wallMs = replaced.originTime(handover);
+    // Audio only has no stamps. Renditions share their media times unless the publisher has restarted.
+    const position = first && wallMs !== null ? first.mediaS + (wallMs - first.wallMs) / 1_000 : handover;
+    return Math.abs(position - (newestS ?? position)) > MAX_HANDOVER_DISTANCE ? null : position;
   }
 
   private fail(why: string): void {
@@ -138,8 +146,8 @@ export class Timeline implements Playback {
         return;
       }
       if (this.queue.length === 0) return;
-      // The first frame would be shown at once.
-      if ((this.handover ?? Infinity) < (this.stamps[0]?.mediaS ?? 0) && isPlaying(this.replaced!.video)) return;
+      // Frames before the start position would be shown again.
+      if ((this.newestS ?? -Infinity) < (this.startPosition ?? -Infinity) + TARGET) return;
       // One append for everything that waits: fewer events at high frame rates.
       const data = join(this.queue);
       this.queue = [];
@@ -153,21 +161,14 @@ export class Timeline implements Playback {
     const { buffered } = this.video;
     if (buffered.length === 0) return;
     const last = buffered.length - 1;
-    const { handover } = this;
-    if (handover !== null) {
-      const [start, position] = [buffered.start(last), Math.max(buffered.start(last), handover)];
-      this.source.setLiveSeekableRange(start, position);
-      this.video.currentTime = position;
-      this.inheritedLag = MAX_INHERITED_LAG;
-      if (position >= buffered.end(last)) return;
-    }
+    const { startPosition } = this;
+    if (startPosition !== null) this.video.currentTime = Math.max(buffered.start(last), startPosition);
     this.replaced = undefined;
     const end = buffered.end(last) - (this.isNarrow ? NARROW_MARGIN : 0);
     const lag = end - this.video.currentTime;
-    if (this.video.currentTime < buffered.start(last) || lag > this.lag.maxLag + this.inheritedLag) {
+    if (this.video.currentTime < buffered.start(last) || lag > this.lag.maxLag) {
       this.video.currentTime = Math.max(buffered.start(last), end - TARGET);
     }
-    if (lag < 2 * TARGET && this.video.currentTime > buffered.start(last) + MAX_INHERITED_LAG) this.inheritedLag = 0;
     const rate = this.lag.rate(performance.now() / 1_000, end - this.video.currentTime);
     if (this.video.playbackRate !== rate) this.video.playbackRate = rate;
   }

@@ -8,6 +8,7 @@ import { Emitter } from "./emitter.js";
 import { LongspanError } from "../error.js";
 import { isFinal, isTemporary, refusalPause } from "../refusals.js";
 import { Alarm, every } from "../timers.js";
+import { NARROW_SLACK_MS } from "./failover.js";
 import { HlsCdn } from "./hls-cdn.js";
 import { httpOf } from "./hls-edges.js";
 import { HlsJsPlayback } from "./hls-js.js";
@@ -469,6 +470,7 @@ export class Viewer extends Emitter<WatchEvent> {
 
   private mp4(screen: Screen): Source {
     const { room, stream } = this.options;
+    void this.adaptation.updateLayers();
     const query = mp4Audio();
     const { rendition } = this.adaptation;
     if (rendition === AUDIO_ONLY) query.video = "off";
@@ -491,11 +493,13 @@ export class Viewer extends Emitter<WatchEvent> {
     const { rendition } = this.adaptation;
     this.starve("hls", rendition === AUDIO_ONLY);
     if (!hlsJs || !LiveSource) return this.nativeHls(screen, folder);
+    void this.adaptation.updateLayers();
     const edges = new HlsCdn(folder, token, (edge, why) => this.moved("hls", edge, why), (why) => this.failed("hls", why));
     edges.onChange = (inUse) => this.emit({ type: "cdn", inUse });
     const tracker = (failures: number) => this.address(this.urls[failures % this.urls.length] ?? "", `p2p/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`);
     const { waited, delivered } = this.throughput("hls");
     edges.onChunk = waited;
+    if (rendition !== MAIN) edges.slackMs = NARROW_SLACK_MS;
     let playback: HlsJsPlayback | undefined;
     const replaced = () => screen.playing instanceof HlsJsPlayback && !playback ? screen.playing : undefined;
     screen.show((video, failed) => playback = new HlsJsPlayback(video, hlsJs, edges, failed, { load: this.options.p2p, tracker }, rendition, delivered, replaced()));
