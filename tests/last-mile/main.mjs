@@ -8,7 +8,7 @@ import { parseArgs } from "node:util";
 import * as direct from "./direct.mjs";
 import * as janus from "./janus.mjs";
 import * as longspan from "./longspan.mjs";
-import { encodeVideo } from "./encoder.mjs";
+import { ENCODERS, encodeVideo } from "./encoder.mjs";
 import { PROFILES, readTrace, SERVER } from "./network.mjs";
 import { synthesize } from "./speech.mjs";
 import { measureStarts } from "./starts.mjs";
@@ -39,9 +39,9 @@ function parseOptions() {
   if (servers.includes("direct") && values.side !== "student") throw new Error("--server direct needs --side student");
   if (values.starts !== null && (peer || values.side !== "student")) throw new Error("--starts needs --server longspan and --side student");
   if (values.starts === null && parsed.values.edge) throw new Error("--edge needs --starts");
-  if (values.source === "obs" && (peer || values.side !== "student")) throw new Error("--source obs needs --server longspan and --side student");
+  if (values.source in ENCODERS && (peer || values.side !== "student")) throw new Error(`--source ${values.source} needs --server longspan and --side student`);
   return {
-    source: choose("source", [values.source], ["camera", "obs"])[0],
+    source: choose("source", [values.source], ["camera", ...Object.keys(ENCODERS)])[0],
     profiles: choose("profile", parsed.positionals.length ? parsed.positionals : profiles, profiles),
     servers: choose("server", servers, Object.keys(SERVERS)),
     sides: choose("side", values.side.split(","), ["student", "teacher", "both"]),
@@ -68,8 +68,8 @@ const time = (ms) => (ms === null ? "–" : `${(ms / 1_000).toFixed(2)} s`);
 async function main(undo) {
   const options = parseOptions();
   const [speech, files, running] = [synthesize(), await createCertificate(undo), {}];
-  const video = options.source === "obs" ? encodeVideo(files.directory) : null;
-  if (video) process.env.LONGSPAN_TRANSCODING_JOBS ??= "3";
+  const video = options.source in ENCODERS ? encodeVideo(files.directory, options.source) : null;
+  if (options.source === "obs") process.env.LONGSPAN_TRANSCODING_JOBS ??= "3";
   for (const name of options.servers) running[name] = await SERVERS[name].start(files, undo);
   await (options.starts ? printStarts : printTrials)(options, { running, speech, video });
 }
