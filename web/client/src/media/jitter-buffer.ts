@@ -39,6 +39,7 @@ export class JitterBuffer {
     if (isDamaged && now - this.lostAt < BLAME_MS) this.wanted = this.target + INCREASE_MS;
     if (now - this.lostAt > CALM_MS) this.wanted -= DECREASE * (now - last.now);
     this.wanted = Math.max(0, Math.min(this.wanted, isSpeaking ? SPEAKING_MS : LISTENING_MS));
-    return this.target = Math.round(Math.min(this.wanted, this.target + STEP_MS));
+    this.target = Math.round(Math.min(this.wanted, this.target + STEP_MS));
+    return this.target;
   }
 }
