@@ -29,15 +29,6 @@ pub struct Source {
     pub packets: Vec<(u64, Packet)>,
 }
 
-/// The sources of the first 64 seeds, or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
-pub fn sources(audio: AudioCodec) -> impl Iterator<Item = Source> {
-    let count = std::env::var("LONGSPAN_TEST_SOURCES").map_or(64, |count| count.parse().unwrap());
-    (0..count).map(move |seed| {
-        println!("seed {seed}, {audio:?}");
-        Source::new(seed, audio)
-    })
-}
-
 /// When the frame that ends `data` was captured. `None` for silence and black frames.
 pub fn capture_time(data: &[u8]) -> Option<u64> {
     let (rest, digits) = data.split_last_chunk::<9>()?;
@@ -228,4 +219,14 @@ impl Random {
         let irregular = self.within(irregular);
         self.pick([regular, irregular])
     }
+}
+
+/// The sources of the first 64 seeds, or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
+#[cfg(test)]
+pub fn sources(audio: AudioCodec) -> impl Iterator<Item = Source> {
+    let count = std::env::var("LONGSPAN_TEST_SOURCES").map_or(64, |count| count.parse().unwrap());
+    (0..count).map(move |seed| {
+        println!("seed {seed}, {audio:?}");
+        Source::new(seed, audio)
+    })
 }

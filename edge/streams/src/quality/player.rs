@@ -7,7 +7,7 @@ use longspan_proto::ids::RoomName;
 use longspan_telemetry::{Body, Player, Row};
 use serde::Deserialize;
 
-use super::views::ViewReport;
+use super::views::{ViewReport, transport};
 use crate::permit::Permit;
 
 /// Identities whose reports wait for the next batch of rows, and the reports of each. Further ones are ignored.
@@ -29,11 +29,6 @@ pub struct PlayerReport {
     moves: u32,
     rtt_ms: Option<u32>,
     pub(super) view: ViewReport,
-}
-
-/// The transport of this name, if there is one.
-pub(super) fn transport(name: &str) -> Option<&'static str> {
-    ["webrtc", "mp4", "hls"].into_iter().find(|it| *it == name)
 }
 
 #[derive(Default)]

@@ -6,12 +6,15 @@ use longspan_proto::control::Views;
 use metrics::counter;
 use serde::Deserialize;
 
-use super::player::transport;
-
 const FAST_START_MS: u32 = 1_000;
 const HOUR_MS: u64 = 3_600_000;
 /// The controller is told of so many hours, including the present one.
 const HOURS: u64 = 24;
+
+/// The transport of this name, if there is one.
+pub(super) fn transport(name: &str) -> Option<&'static str> {
+    ["webrtc", "mp4", "hls"].into_iter().find(|it| *it == name)
+}
 
 /// The part of a report that a player sends once for each view.
 #[derive(Debug, Default, Deserialize)]
