@@ -79,6 +79,10 @@ pub(crate) fn ops(seed: u64, rng: &mut Rng) -> Vec<Op> {
                         node,
                         rng.below(2),
                     );
+                    // The node has to subscribe again with what the controller left it.
+                    if next + 30_000 < lasts {
+                        push(at + next + 9_000, rng.below(8_000), Action::Stop, node, 0);
+                    }
                     next += 10_000 + rng.below(60_000);
                 }
             }

@@ -35,6 +35,8 @@ struct Flow {
     last_frame: Time,
     /// When the path was last broken or forbidden.
     broken: Time,
+    /// When one of its nodes was last stopped. The class resumes by itself, without a controller.
+    paused: Time,
 }
 
 impl Liveness {
@@ -116,15 +118,18 @@ impl Liveness {
                     .link_of(pair[0], pair[1])
                     .is_some_and(|link| world.is_open(link))
             };
-            let can_carry =
-                |node: &usize| world.runs(*node) && world.may_carry(*node, &stream.room);
-            if !flow.path.windows(2).all(is_open) || !flow.path.iter().all(can_carry) {
+            let may_carry = |node: &usize| world.may_carry(*node, &stream.room);
+            if !flow.path.windows(2).all(is_open) || !flow.path.iter().all(may_carry) {
                 flow.broken = world.now;
+            }
+            if !flow.path.iter().all(|node| world.runs(*node)) {
+                flow.paused = world.now;
             }
             holds!(
                 Invariant::ClassContinues,
                 flow.last_frame < flow.broken + LONGEST_PAUSE
-                    || world.now < flow.last_frame + LONGEST_PAUSE,
+                    || world.now < flow.last_frame + LONGEST_PAUSE
+                    || world.now < flow.paused + FLOWS_WITHIN,
                 "viewer {at} of stream {} has had no frame since {:?}, although {:?} works",
                 viewer.stream,
                 flow.last_frame,
