@@ -34,6 +34,8 @@ struct Track {
     offset: i64,
     /// The latest result.
     last: u64,
+    /// The publisher's last timestamp.
+    timestamp: i64,
     /// `last` is that of an inserted frame. A publisher that resumes before it gets a new offset, however small
     /// the difference. The first track to resume decides that for both.
     is_filled: bool,
@@ -49,13 +51,18 @@ impl Timestamps {
         let place = |offset: i64| timestamp.wrapping_add(offset).max(0) as u64;
         let [own, other] = [kind, kind.other()].map(|kind| self.tracks[kind as usize]);
         let Some(newest) = own.into_iter().chain(other).map(|track| track.last).max() else {
-            return self.update(kind, 0, place(0));
+            return self.update(kind, timestamp, 0);
         };
         let is_first_to_resume =
             own.is_some_and(|own| own.is_filled) && other.is_none_or(|other| other.is_filled);
         let continues = |track: &Track| {
             let time = place(track.offset);
-            let disorder = if is_first_to_resume { 0 } else { MAX_DISORDER };
+            let disorder = match kind {
+                _ if is_first_to_resume => 0,
+                // Video that was held up for longer than the audio catches up with it.
+                Kind::Video if timestamp >= track.timestamp => MAX_TRACK_OFFSET,
+                _ => MAX_DISORDER,
+            };
             time + disorder >= track.last && time <= newest + elapsed + MAX_ADVANCE
         };
         let changed_too = |other: &Track| {
@@ -81,21 +88,27 @@ impl Timestamps {
             || ((newest + SPLICE_GAP) as i64).wrapping_sub(timestamp),
             |track| track.offset,
         );
-        self.update(kind, offset, place(offset))
+        self.update(kind, timestamp, offset)
     }
 
     /// The audio track for a sample at `time`. An audio clock counts samples, so it may stand still while the
     /// microphone delivers none. Players would drop all later audio as too late.
     fn after_pause(&self, audio: Track, time: u64) -> Track {
-        let video = self.tracks[Kind::Video as usize].map_or(0, |video| video.last);
-        let pause = video.saturating_sub(self.video_at_last_audio.unwrap_or(video));
-        let is_stuck = time >= audio.last && time + AUDIO_MISSING_AFTER < video;
-        let lost = match is_stuck && pause > AUDIO_MISSING_AFTER {
-            true => (audio.last + pause).saturating_sub(time),
-            false => 0,
+        let Some(video) = self.tracks[Kind::Video as usize] else {
+            return audio;
         };
+        let pause = (video.last).saturating_sub(self.video_at_last_audio.unwrap_or(video.last));
+        let is_stuck = time >= audio.last && time + AUDIO_MISSING_AFTER < video.last;
+        if !is_stuck || pause <= AUDIO_MISSING_AFTER {
+            return audio;
+        }
+        let lost = (audio.last + pause).saturating_sub(time);
+        let estimate = audio.offset.wrapping_add(lost as i64);
+        // Then it is the video that has moved, and by exactly this much.
+        let has_moved =
+            video.offset > audio.offset && video.offset.abs_diff(estimate) < AUDIO_MISSING_AFTER;
         Track {
-            offset: audio.offset.wrapping_add(lost as i64),
+            offset: if has_moved { video.offset } else { estimate },
             ..audio
         }
     }
@@ -136,7 +149,8 @@ impl Timestamps {
         wall.saturating_sub(std::mem::replace(&mut self.wall, wall)) / 1_000 * 1_000
     }
 
-    fn update(&mut self, kind: Kind, offset: i64, time: u64) -> u64 {
+    fn update(&mut self, kind: Kind, timestamp: i64, offset: i64) -> u64 {
+        let time = timestamp.wrapping_add(offset).max(0) as u64;
         if kind == Kind::Audio {
             self.video_at_last_audio = self.tracks[Kind::Video as usize].map(|video| video.last);
         }
@@ -145,6 +159,7 @@ impl Timestamps {
         *track = Some(Track {
             offset,
             last,
+            timestamp,
             is_filled: false,
         });
         time
@@ -321,6 +336,18 @@ mod tests {
         let video = timestamps.map(Video, 5_040_000, 6_000_000);
         let audio = timestamps.map(Audio, 5_030_000, 6_000_000);
         assert_eq!((video, audio), (5_990_000, 5_980_000));
+    }
+
+    #[test]
+    fn video_that_returns_after_the_audio_keeps_its_offset() {
+        let mut timestamps = Timestamps::default();
+        timestamps.map(Video, 5_000_000, 0);
+        timestamps.map(Audio, 5_000_000, 0);
+        for wall in [1_250_000, 2_250_000] {
+            timestamps.insert(false, wall);
+        }
+        assert_eq!(timestamps.map(Audio, 7_300_000, 2_300_000), 7_300_000);
+        assert_eq!(timestamps.map(Video, 5_040_000, 2_400_000), 5_040_000);
     }
 
     proptest! {

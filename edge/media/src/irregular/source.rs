@@ -221,11 +221,12 @@ impl Random {
     }
 }
 
-/// The sources of the first 64 seeds, or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
+/// The sources of the seeds `0..64`, or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
 #[cfg(test)]
 pub fn sources(audio: AudioCodec) -> impl Iterator<Item = Source> {
-    let count = std::env::var("LONGSPAN_TEST_SOURCES").map_or(64, |count| count.parse().unwrap());
-    (0..count).map(move |seed| {
+    let seeds = std::env::var("LONGSPAN_TEST_SOURCES").unwrap_or("0..64".into());
+    let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
+    (first.parse().unwrap()..end.parse().unwrap()).map(move |seed| {
         println!("seed {seed}, {audio:?}");
         Source::new(seed, audio)
     })
