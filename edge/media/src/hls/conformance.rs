@@ -136,6 +136,17 @@ proptest! {
 }
 
 #[test]
+fn a_cached_group_of_audio_may_follow_the_next_one() {
+    let (catalog, mut events) = regular();
+    let in_order = from_caches(&catalog, &events);
+    events.sort_by_key(|(kind, event)| (*kind, event.group()) == (Kind::Audio, 2));
+    let window = from_caches(&catalog, &events);
+    for entry in in_order.listed() {
+        assert!(window.get(&entry.name()) == in_order.get(&entry.name()));
+    }
+}
+
+#[test]
 fn playlists_keep_the_rules_and_agree_between_edges() {
     for (source, joins_at) in sources(AudioCodec::Aac).zip((1..6).cycle()) {
         let (sent, mut playback) = (publish(source), Playback::default());

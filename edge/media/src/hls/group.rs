@@ -42,6 +42,11 @@ impl Track {
         self.groups.entry(number).or_default().handle(event)
     }
 
+    /// Whether nothing has come of this group, although a later one has begun.
+    pub(super) fn skips(&self, number: u64) -> bool {
+        self.newest > Some(number) && !self.groups.contains_key(&number)
+    }
+
     /// Whether nothing more will come for this group, and the next one has begun.
     pub(super) fn is_complete(&self, number: u64) -> bool {
         self.newest > Some(number) && self.groups.get(&number).is_none_or(|group| group.ended)

@@ -33,12 +33,12 @@ pub fn multivariant(
     };
     let uri = |track: &Track| format!("{track}/{}{query}", Name::Playlist);
     let mut out = String::from("#EXTM3U\n");
-    for (number, sound) in (2..).zip(other_audio(catalog)) {
+    for (number, audio) in (2..).zip(other_audio(catalog)) {
         if number == 2 {
             // The first one has no URI: it is in the segments with the video.
             out += "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"sound\",NAME=\"1\",DEFAULT=YES,AUTOSELECT=YES\n";
         }
-        put_sound(&mut out, number, sound, &uri(sound.track.name()));
+        put_audio(&mut out, number, audio, &uri(audio.track.name()));
     }
     let playlist = format!("{}{query}", Name::Playlist);
     put_variant(&mut out, catalog, own, &playlist);
@@ -89,8 +89,8 @@ fn other_audio(catalog: &Catalog) -> impl Iterator<Item = &Rendition> {
     renditions.filter(|rendition| rendition.track.kind() == Kind::Audio)
 }
 
-fn put_sound(out: &mut String, number: usize, sound: &Rendition, uri: &str) {
-    let label = sound.label.as_deref().unwrap_or_default();
+fn put_audio(out: &mut String, number: usize, audio: &Rendition, uri: &str) {
+    let label = audio.label.as_deref().unwrap_or_default();
     // Names have to differ.
     let name = quotable(format!("{number} {label}").trim());
     // Writing to a `String` cannot fail.
@@ -98,7 +98,7 @@ fn put_sound(out: &mut String, number: usize, sound: &Rendition, uri: &str) {
         out,
         "#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"sound\",NAME=\"{name}\""
     );
-    if let Some(language) = &sound.language {
+    if let Some(language) = &audio.language {
         let _ = write!(out, ",LANGUAGE=\"{}\"", quotable(language));
     }
     let _ = writeln!(out, ",AUTOSELECT=YES,URI=\"{uri}\"");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_and_sounds() {
+    fn resolutions_and_audio_renditions() {
         let mut catalog = testing::catalog();
         let (video, audio) = (catalog.video().unwrap(), catalog.audio().unwrap());
         let track = |name| Track::new(name).unwrap();

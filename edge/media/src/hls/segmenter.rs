@@ -71,7 +71,8 @@ pub struct Segmenter {
     target: Option<u64>,
     /// Bytes of samples in unfinished segments.
     pending: usize,
-    /// When the last event came.
+    /// When the first event came, and the last one.
+    began: Option<Time>,
     now: Time,
     /// Since when the current segment is waited for: its group number and the time.
     waits_for_segment: Option<(u64, Time)>,
@@ -114,6 +115,7 @@ impl Segmenter {
             extra_segments: 0,
             target: None,
             pending: 0,
+            began: None,
             now: Time::ZERO,
             waits_for_segment: None,
             waits_for_audio: None,
@@ -173,6 +175,7 @@ impl Segmenter {
     /// Takes an event of a track. Ignored if the catalog has no such track.
     pub fn handle(&mut self, now: Time, kind: Kind, event: TrackEvent) {
         self.now = now;
+        self.began.get_or_insert(now);
         if !self.takes(kind) {
             return;
         }
@@ -388,6 +391,11 @@ impl Segmenter {
 
     fn must_wait_for_audio(&mut self, number: u64, cut: Cut) -> bool {
         let [video, audio] = &self.tracks;
+        // Cached groups come in any order. Later, a missing one means that the microphone was off.
+        let is_starting = self.began.is_some_and(|began| self.now < began + PATIENCE);
+        if is_starting && (audio.skips(number) || audio.skips(number + 1)) {
+            return true;
+        }
         let complete = if cut.ends == Ends::Group {
             audio.is_complete(number)
         } else {
