@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { audienceTransport, LARGE_CLASS, SMALL_CLASS } = await load("classroom/audience.ts");
+const { audienceTransport, LARGE_CLASS, seemsSlow, SMALL_CLASS } = await load("classroom/audience.ts");
 
 const choose = (seat, before = "mp4") => audienceTransport({ via: null, members: 1, isTeacher: false, ...seat }, before);
 
@@ -35,4 +35,9 @@ test("a class that is not large watches over WebRTC if its edge prefers that", (
   const sizes = [0, LARGE_CLASS - 1, LARGE_CLASS, 0, SMALL_CLASS - 1];
   assert.deepEqual(sizes.map((members) => transport = choose({ members, prefersWebrtc: true }, transport)), ["webrtc", "webrtc", "hls", "hls", "webrtc"]);
   assert.equal(choose({ prefersWebrtc: true, via: "mp4" }), "mp4");
+});
+
+test("a link seems slow only if the page's download was", () => {
+  const page = (encodedBodySize, ms) => ({ encodedBodySize, responseStart: 700, responseEnd: 700 + ms });
+  assert.deepEqual([page(110_000, 900), page(110_000, 180), page(0, 5), undefined].map(seemsSlow), [true, false, false, false]);
 });

@@ -130,3 +130,14 @@ test("a measurement finds the bandwidth, and never fills the link for long", asy
     assert.ok(kbit > 3_000 ? bitrate >= 3e6 : Math.abs(bitrate - kbit * 1_000) < 1, `${kbit}: ${bitrate}`);
   }
 });
+
+test("a small start needs no transcoder, and one probe ends it", () => {
+  const choice = playing([video("small", 180, { transcoded: true, bitrate: 200_000 }), video("medium", 360)]);
+  choice.startSmall(0);
+  assert.equal(choice.current.track, "medium");
+  choice.probed(choice.probeAt, 5_000_000);
+  assert.equal(choice.current, MAIN);
+  choice.choose(AUDIO_ONLY);
+  choice.startSmall(0);
+  assert.equal(choice.current, AUDIO_ONLY);
+});

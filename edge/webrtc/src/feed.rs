@@ -31,7 +31,8 @@ use super::{
     frame::{Converter, RtcFrame},
     layer_choice::LayerChoice,
     playable::check_playable,
-    recent::Recent,
+    player::catch_up,
+    recent::{Recent, limit_burst},
     video_order::VideoOrder,
 };
 
@@ -327,14 +328,14 @@ impl RtcViewer {
     }
 
     /// The video since the newest key frame: what it needs first.
-    pub(super) fn recent(&self) -> Vec<Arc<RtcFrame>> {
+    pub(super) fn recent(&self) -> Vec<RtcFrame> {
         let (state, largest) = (self.feed.state.lock(), self.feed.largest());
-        let preferred = if self.shown == STARTING {
-            state.converter.smallest()
-        } else {
-            largest
-        };
-        state.recent.frames(preferred, largest)
+        if self.shown != STARTING {
+            return catch_up(&state.recent.frames(largest, largest));
+        }
+        let mut frames = catch_up(&state.recent.frames(state.converter.smallest(), largest));
+        limit_burst(&mut frames);
+        frames
     }
 
     /// Counts for the records of its session.

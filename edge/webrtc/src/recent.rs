@@ -7,6 +7,16 @@ use crate::{frame::RtcFrame, player::SILENT};
 /// The most bytes of a layer. Beyond it new viewers wait for the next key frame.
 const MAX_BYTES: usize = 16 << 20;
 
+/// The most bytes that follow the first key frame at once, on a link of which nothing is known.
+const MAX_BURST: usize = 128 << 10;
+
+/// Keeps only the key frame if the rest would flood a slow link. Video then moves from the next one.
+pub(super) fn limit_burst(frames: &mut Vec<RtcFrame>) {
+    if frames.iter().skip(1).map(RtcFrame::size).sum::<usize>() > MAX_BURST {
+        frames.truncate(1);
+    }
+}
+
 /// Frames and their bytes, by layer.
 #[derive(Debug, Default)]
 pub(super) struct Recent(BTreeMap<usize, (Vec<Arc<RtcFrame>>, usize)>);

@@ -554,6 +554,16 @@ fn a_viewer_begins_with_the_small_layer_unless_that_has_stopped() {
 }
 
 #[test]
+fn a_viewer_begins_with_the_key_frame_alone_if_much_has_followed_it() {
+    for (millis, sent) in [(400, 10), (1_600, 1)] {
+        let all = (0..millis).flat_map(|at| frames((0, OBS.1), 0, at, None, Instant::now()));
+        let mut frames = Vec::from_iter(all);
+        crate::recent::limit_burst(&mut frames);
+        assert_eq!((frames[0].key, frames.len()), (true, sent));
+    }
+}
+
+#[test]
 fn a_longer_path_is_not_taken_for_a_queue() {
     for source in [OBS, SMALL_CAMERA] {
         let mut class = Class::of(source, 20);

@@ -20,7 +20,7 @@ use super::{
     notices::StreamId,
     outbox::Outbox,
     peer_terms::PeerEvent,
-    player::{Player, catch_up},
+    player::Player,
     receiver::Receiver,
     routes::{Routes, SessionId},
     session::{Request, SOON, Session},
@@ -350,7 +350,7 @@ impl Worker {
         let Some(viewer) = running.and_then(|running| running.viewer(stream)) else {
             return;
         };
-        for frame in catch_up(&viewer.recent()) {
+        for frame in viewer.recent() {
             self.with(id, |session, outbox| {
                 session.write(stream, &frame, now, outbox)
             });

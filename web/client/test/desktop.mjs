@@ -24,7 +24,7 @@ export class Desktop {
 
   /** Gives later processes an audio output that discards everything. */
   async startAudio() {
-    const socket = join(this.home, "sound");
+    const socket = join(this.home, "audio");
     const modules = ["--load=module-null-sink", `--load=module-native-protocol-unix socket=${socket}`];
     await this.spawn(["pulseaudio", "-n", "--exit-idle-time=-1", "--use-pid-file=no", "--realtime=no", "--high-priority=no", ...modules], "ignore");
     await within("PulseAudio listens", () => existsSync(socket));

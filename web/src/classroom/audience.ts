@@ -1,4 +1,4 @@
-// Over which transport somebody watches who is not on stage. Pure.
+// How somebody watches who is not on stage. Pure.
 
 import type { Transport } from "../../client/src/index";
 
@@ -28,4 +28,12 @@ export function audienceTransport({ via, members, isTeacher, cdn, hasP2p, prefer
   if (cdn || hasP2p || members >= LARGE_CLASS) return "hls";
   if (before === "hls" && (members === 0 || members >= SMALL_CLASS)) return "hls";
   return prefersWebrtc ? "webrtc" : "mp4";
+}
+
+/** A page that arrives at this bit/s, in spite of TCP's slow start, leaves room for a camera's main video. */
+const FAST_LINK = 2_000_000;
+
+/** Whether the page's own download has not shown a fast link. */
+export function seemsSlow(page: Pick<PerformanceResourceTiming, "encodedBodySize" | "responseStart" | "responseEnd"> | undefined): boolean {
+  return page !== undefined && page.encodedBodySize > 0 && 8_000 * page.encodedBodySize < FAST_LINK * (page.responseEnd - page.responseStart);
 }

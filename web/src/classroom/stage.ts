@@ -5,6 +5,7 @@ import type { Status } from "../../client/src/classroom";
 import { byId, element, h, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { userToken } from "./api";
+import { seemsSlow } from "./audience";
 import { deviceProblems, refusalText } from "./context";
 import { loadHlsJs, loadP2pScript } from "./hls-script";
 import { icon } from "./icons";
@@ -218,6 +219,7 @@ export class Stage {
     const viewer = shown.viewer = watch({
       urls: this.urls, room: this.room, stream: tile.stream, into: picture, transports: this.transportsOf(tile), audioOnly: this.isAudioOnly,
       session: sessionOf(this.room), content: tile.isScreen ? "screen" : "camera",
+      startSmall: seemsSlow(performance.getEntriesByType("navigation")[0] as PerformanceNavigationTiming | undefined),
       hlsJs: () => loadHlsJs(this.urls),
       p2p: () => (this.hasP2p ? loadP2pScript(this.urls) : null),
       ...(userToken && { token: userToken }),

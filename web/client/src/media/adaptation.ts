@@ -14,6 +14,7 @@ const LAYERS_MS = 5_000;
 
 export interface AdaptationHost {
   stream: string;
+  startsSmall: boolean;
   /** The URLs of a probe and of the room at the edge in use. */
   probeUrl(bytes: number): Promise<string>;
   roomUrl(): Promise<string>;
@@ -47,9 +48,11 @@ export class Adaptation {
   /** Requests the stream's layers. Call it before requesting media, behind which the response would wait on a slow link. */
   async updateLayers(): Promise<void> {
     if (performance.now() - this.layersAt < LAYERS_MS) return;
+    const isFirst = this.layersAt === -Infinity;
     this.layersAt = performance.now();
     const layers = await this.layers().catch(() => null);
     if (layers) this.choice.setLayers(layers);
+    if (isFirst && this.host.startsSmall) this.choice.startSmall(performance.now());
     this.applySwitch();
   }
 

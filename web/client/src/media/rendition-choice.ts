@@ -75,6 +75,15 @@ export class RenditionChoice {
     else this.choose(MAIN);
   }
 
+  /** Begins with the lowest layer that needs no transcoder. One probe is enough to leave it. */
+  startSmall(now: number): void {
+    const [lowest = MAIN] = this.videos.filter(({ limit }) => !limit).slice(-1);
+    if (this.current !== MAIN || lowest === MAIN) return;
+    this.choose(lowest);
+    this.probes = Array<number>(CONFIRMATIONS - 1).fill(Infinity);
+    this.probeAt = now + SETTLE_MS + PROBE_MS;
+  }
+
   /** These bytes took `ms` to arrive. */
   waited(ms: number, bytes: number): void {
     if (this.current === AUDIO_ONLY) return;

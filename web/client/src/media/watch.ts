@@ -47,6 +47,8 @@ export interface WatchOptions {
   content?: "camera" | "screen";
   /** Receives no video, to save data. Default: false. */
   audioOnly?: boolean;
+  /** The connection seems slow, so MP4 and hls.js begin with a camera's lowest simulcast layer, as WebRTC always does. Default: false. */
+  startSmall?: boolean;
   /** Loads the `Hls` class of hls.js on demand. Without it, HLS plays only in browsers with native support. */
   hlsJs?: () => Promise<unknown>;
   /**
@@ -151,6 +153,7 @@ export class Viewer extends Emitter<WatchEvent> {
     const edge = () => this.url ?? this.urls[0] ?? "";
     this.adaptation = new Adaptation({
       stream: options.stream,
+      startsSmall: options.startSmall === true && options.content !== "screen",
       probeUrl: (bytes) => this.address(edge(), `playback/${room}/${stream}`, { bytes: String(bytes) }),
       roomUrl: () => this.address(edge(), `rooms/${room}`),
       renditionUrl: (track) => this.runs.has("hls")
@@ -406,6 +409,7 @@ export class Viewer extends Emitter<WatchEvent> {
       const { status } = await fetch(url, { method: "POST", body, keepalive: true, signal: timeoutSignal(REPORT_MS / 2) });
       this.reportRtt = Math.round(performance.now() - began);
       if (status === 404) this.withoutReports.add(edge);
+      if (status === 429 || status >= 500) return;
       this.counts.sent(now, report);
       this.view.sent(view);
     } catch {
