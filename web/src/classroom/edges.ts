@@ -5,11 +5,14 @@ import type { EdgeInfo } from "./api";
 
 export type KnownEdge = EdgeInfo & { up: boolean };
 
+/** The first call of `localeCompare` loads collation tables, which would delay the first frame. */
+const byId = (a: EdgeInfo, b: EdgeInfo) => Number(a.id > b.id) - Number(a.id < b.id);
+
 export class Edges {
   /** All that were ever listed; `up`: listed now. */
   private readonly known = new Map<string, KnownEdge>();
 
-  get all(): KnownEdge[] { return [...this.known.values()].sort((a, b) => a.id.localeCompare(b.id)); }
+  get all(): KnownEdge[] { return [...this.known.values()].sort(byId); }
   get size(): number { return this.known.size; }
   get(id: string): KnownEdge | undefined { return this.known.get(id); }
 
@@ -29,7 +32,7 @@ export class Edges {
     const wanted = this.known.get(id);
     if (!wanted) return [];
     const others = [...this.known.values()].filter((edge) => edge !== wanted && edge.http);
-    others.sort((a, b) => Number(b.up) - Number(a.up) || distance(wanted, a) - distance(wanted, b) || a.id.localeCompare(b.id));
+    others.sort((a, b) => Number(b.up) - Number(a.up) || distance(wanted, a) - distance(wanted, b) || byId(a, b));
     return [wanted, ...others];
   }
 }
