@@ -2,11 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use crate::budget::PAUSED;
+
 /// A larger layer is tried after it has seemed to fit for this long.
 const VIEWER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The same for the backbone, where nothing tells beforehand whether it fits, and a failed trial delays all viewers.
 const BACKBONE_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The least wait after a failed trial, which freezes video that would have played at a lower resolution.
+const RETRIAL: Duration = Duration::from_secs(10);
 
 /// The longest wait, after it has turned out too large several times.
 const MAX_PATIENCE: Duration = Duration::from_secs(60);
@@ -90,8 +95,13 @@ impl LayerChoice {
         self.layer = layer;
         self.fits_since = None;
         let since_raised = self.raised.take().map(|raised| now.duration_since(raised));
+        let least = if layer == PAUSED {
+            Duration::ZERO
+        } else {
+            RETRIAL
+        };
         self.patience = match since_raised {
-            Some(since) if since < TRIAL => (self.patience * 2).min(MAX_PATIENCE),
+            Some(since) if since < TRIAL => (self.patience * 2).clamp(least, MAX_PATIENCE),
             _ => self.first_patience,
         };
         layer
@@ -129,7 +139,7 @@ mod tests {
         // It was too large: the next trial comes later.
         assert_eq!(follow(5_000, 1), 1);
         assert_eq!(
-            [follow(5_100, 0), follow(9_099, 0), follow(9_100, 0)],
+            [follow(5_100, 0), follow(15_099, 0), follow(15_100, 0)],
             [1, 1, 0]
         );
     }

@@ -296,7 +296,7 @@ fn line(rtc: &mut Rtc, mid: Mid, is_new: bool) -> Option<Line> {
     let mut api = rtc.direct_api();
     let ssrcs = api.stream_tx_by_mid(mid, None).map(|stream| {
         if is_new && kind == MediaKind::Video {
-            stream.set_rtx_cache(RESENDABLE, RESENDABLE_FOR, Some(MAX_RESENT));
+            reset_resends(stream);
         }
         (stream.ssrc(), stream.rtx())
     });
@@ -319,6 +319,11 @@ fn has_audio_repair(offer: &str) -> bool {
             .any(|line| line.trim_end().ends_with(" nack"));
         section.starts_with("audio") && has_nack && section.contains(" red/48000")
     })
+}
+
+/// Gives a video an empty buffer for retransmissions.
+pub(super) fn reset_resends(stream: &mut str0m::rtp::StreamTx) {
+    stream.set_rtx_cache(RESENDABLE, RESENDABLE_FOR, Some(MAX_RESENT));
 }
 
 /// Without these parameters Opus is mono (RFC 7587 §6.1). str0m offers RED only with its own parameters of Opus.

@@ -14,7 +14,7 @@ use crate::{
     budget::{Demand, PAUSED, STARTING, View},
     frame::{Ladder, RtcFrame},
     layer_choice::LayerChoice,
-    offer::Lines,
+    offer::{Lines, reset_resends},
     pacer::Pacer,
     sequences::Sequences,
 };
@@ -266,6 +266,10 @@ impl Player {
                 Some(waited.max(Duration::from_millis(millis.unwrap_or(0))))
             });
             let Some(next) = self.advance(frame, queued.max(pacer.delay())) else {
+                // Retransmissions of that layer would delay the next one.
+                if self.has_left_layer() {
+                    reset_resends(stream);
+                }
                 return;
             };
             time = next;
@@ -303,6 +307,12 @@ impl Player {
         self.arrivals[kind as usize].is_some_and(|arrival| now < arrival + IDLE)
     }
 
+    /// A layer that is too large is no longer sent, and the smaller one has not begun.
+    fn has_left_layer(&self) -> bool {
+        let wanted = self.layers().wanted;
+        wanted != PAUSED && (self.position).is_some_and(|it| it.next.is_none() && it.layer < wanted)
+    }
+
     /// A screen that does not fit stays readable by its key frames.
     fn sends_stills(&self) -> bool {
         self.choice.layer() == PAUSED && self.view.is_screen && self.wants_video()
@@ -331,6 +341,8 @@ impl Player {
         }
         let Some(after) = Position::after(self.position, frame, wanted) else {
             self.miss(frame);
+            // The key frame for the switch may have been withheld.
+            self.needs_key_frame |= self.has_left_layer() && !self.view.is_screen;
             return None;
         };
         // The clocks of two layers may differ a little.

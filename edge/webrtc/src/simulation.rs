@@ -589,6 +589,15 @@ fn audio_survives_a_swinging_bitrate() {
 }
 
 #[test]
+fn video_settles_on_the_small_layer_while_the_bitrate_swings() {
+    let frozen = [0, 3, 5, 7].map(|phase| {
+        let steps = (phase..phase + 150).map(|step| [3_000_000, 300_000][step / 20 % 2]);
+        Class::of(SMALL_CAMERA, 60).follow(&Vec::from_iter(steps)).1
+    });
+    assert!(frozen.iter().sum::<f64>() / 4.0 <= 0.1, "{frozen:?}");
+}
+
+#[test]
 fn small_video_continues_through_the_fades_of_a_mobile_network() {
     let results =
         [0, 1, 2, 3, 4, 5].map(|seed| Class::of(SMALL_CAMERA, 60).follow(&mobile_trace(seed)));
