@@ -290,7 +290,7 @@ pub const KEYS: &[Key] = &[
     key("limits.viewer_lag_s", Kind::Number, EDGE, "How far an FLV, MP4 or RTMP viewer may fall behind before its video is paused, in seconds").or("5"),
     key("limits.first_frame_s", Kind::Number, EDGE, "How long a viewer waits for the first frame or HLS segment, in seconds; keep it above the key frame interval").or("15"),
     key("limits.publisher_grace_s", Kind::Number, EDGE, "How long viewers stay connected while their stream has no publisher, in seconds").or("30"),
-    key("limits.publisher_idle_s", Kind::Number, EDGE, "How long a publisher may send nothing before it is disconnected, in seconds").or("30"),
+    key("limits.publisher_idle_s", Kind::Number, EDGE, "How long a publisher other than a screen share may send nothing before it is disconnected, in seconds").or("30"),
     key("limits.stream_key_check_s", Kind::Number, EDGE, "How often a publisher's stream key is checked for revocation, in seconds").or("20"),
     key("limits.request_timeout_s", Kind::Number, EDGE, "How long a client may take to send its HTTP headers or its RTMP command, in seconds").or("10"),
     key("limits.write_timeout_s", Kind::Number, EDGE, "How long an HTTP or RTMP client may accept no data before it is disconnected, in seconds").or("30"),

@@ -49,6 +49,14 @@ impl Silence {
         })
     }
 
+    /// For a catalog's audio track.
+    pub(crate) fn of(catalog: &Catalog) -> Option<Silence> {
+        match &catalog.audio()?.config {
+            config if *config == opus::CONFIG => Some(Silence::opus()),
+            config => Silence::new(&aac::Config::parse(config).ok()?),
+        }
+    }
+
     /// For Opus.
     pub fn opus() -> Silence {
         Silence {

@@ -5,6 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::{
     TrackFormat,
     boxes::{put_box, put_full_box},
+    repeat::decode_times,
     track_id,
 };
 use crate::{Kind, Sample};
@@ -115,7 +116,7 @@ fn put_run(out: &mut BytesMut, format: &TrackFormat, run: &TrackRun<'_>) -> usiz
         offset = out.len();
         out.put_u32(0);
         let units = |micros| format.to_units(run.kind, micros);
-        let ends = run.samples.iter().skip(1).map(|s| s.timestamp);
+        let ends = decode_times(run.samples).skip(1);
         // A `trun` has durations, not times. After a timestamp that goes back, the next durations are
         // shorter until the times fit again.
         let mut time = run.samples.first().map_or(0, |s| units(s.timestamp));

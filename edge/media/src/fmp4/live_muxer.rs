@@ -6,6 +6,7 @@ use super::{
     TrackFormat,
     boxes::put_full_box,
     fragment::{TrackRun, fragment, put_fragment},
+    repeat::LiveRepeats,
     track_id,
 };
 use crate::{Catalog, GroupStart, Kind, STOPPED_AFTER, Sample, Silence, aac, opus};
@@ -31,6 +32,7 @@ pub struct LiveMuxer {
     last_video: Option<u64>,
     /// Frames have had composition offsets.
     is_reordered: bool,
+    repeats: LiveRepeats,
     silence: Option<Silence>,
     /// Audio samples per audio frame. `None` for Opus, where each packet has its own length.
     audio_frame: Option<u32>,
@@ -55,10 +57,8 @@ impl LiveMuxer {
             is_screen: catalog.is_screen,
             last_video: None,
             is_reordered: false,
-            silence: match catalog.audio() {
-                Some(track) if track.config == opus::CONFIG => Some(Silence::opus()),
-                _ => audio.as_ref().and_then(Silence::new),
-            },
+            repeats: LiveRepeats::default(),
+            silence: Silence::of(catalog),
             audio_frame: audio.map(|config| config.frame_samples),
             audio_end: 0,
         }
@@ -73,6 +73,7 @@ impl LiveMuxer {
             video_duration: self.video_duration,
             last_video: self.last_video,
             is_reordered: self.is_reordered,
+            repeats: self.repeats,
             audio_end: next.format.to_audio_samples(audio_end),
             ..next
         };
@@ -131,14 +132,16 @@ impl LiveMuxer {
         self.is_reordered |= sample.composition != 0;
         let audio_end = self.format.audio_samples_to_micros(self.audio_end);
         let without_media = interval.min(timestamp.saturating_sub(audio_end));
+        let mut planned = timestamp;
         if interval > expected + expected / 2 && without_media <= LONGEST_GAP {
             let gap = interval - expected;
-            sample.timestamp -= gap;
+            planned -= gap;
             // Their order of presentation must stay.
             if self.is_reordered {
                 sample.composition += gap as i64;
             }
         }
+        sample.timestamp = self.repeats.decode_time(sample, planned);
         if self.is_screen {
             self.video_duration = STOPPED_AFTER;
         } else if (1..=STOPPED_AFTER).contains(&interval) {

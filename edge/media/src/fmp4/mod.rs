@@ -14,6 +14,7 @@ mod init;
 mod live_muxer;
 mod movie;
 mod read;
+mod repeat;
 mod track_format;
 
 pub use fragment::{TrackRun, fragment, segment};

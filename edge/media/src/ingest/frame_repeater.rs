@@ -17,6 +17,9 @@ const SILENT_PUBLISHER_AFTER: u64 = 5_000_000;
 /// How often a screen's image is repeated, in µs: about once per group.
 const SCREEN_PERIOD: u64 = 1_000_000;
 
+/// The time between the frames of a repeated group, in µs: the resolution of FLV.
+pub(crate) const REPEAT_STEP: u64 = 1_000;
+
 /// How often a black frame is sent, in µs: at least once per HLS part, which waits for the next frame.
 const BLACK_PERIOD: u64 = 250_000;
 
@@ -136,7 +139,11 @@ impl FrameRepeater {
         self.last_repeat.is_some()
     }
 
-    /// Whether it is replaced by black.
+    pub(super) fn shows_screen(&self) -> bool {
+        self.source == VideoSource::Screen && self.has_key_frame
+    }
+
+    /// Whether the video is replaced by black.
     pub(super) fn is_black(&self) -> bool {
         self.is_repeating() && self.source == VideoSource::Camera
     }
@@ -191,10 +198,10 @@ impl FrameRepeater {
             .image
             .iter()
             .zip(moves)
-            .zip((timestamp..).step_by(1_000));
+            .zip((timestamp..).step_by(REPEAT_STEP as usize));
         let retimed = |((frame, moved), timestamp): ((&Sample, i64), u64)| Sample {
             timestamp,
-            composition: (moved - earliest) * 1_000,
+            composition: (moved - earliest) * REPEAT_STEP as i64,
             ..frame.clone()
         };
         frames.map(retimed).collect()

@@ -13,6 +13,7 @@ use bytes::{Bytes, BytesMut};
 use longspan_proto::ids::Track;
 use serde_json::{Map, Value as Json};
 
+pub(crate) use self::frame_repeater::REPEAT_STEP;
 use self::{
     audio_clock::AudioClock,
     description::{aac_track, video_track},
@@ -180,6 +181,11 @@ impl Ingest {
         Ok(sample.map_or_else(Vec::new, |sample| self.output(sample)))
     }
 
+    /// Whether viewers have a screen's image, which stays valid for as long as no packet comes.
+    pub fn shows_screen(&self) -> bool {
+        self.has_catalog && self.repeater.shows_screen()
+    }
+
     /// When to call [`repeat_video`](Ingest::repeat_video) if no packet comes before, by the wall clock in µs.
     pub fn repeat_at(&self) -> Option<u64> {
         self.repeater.due().filter(|_| self.has_catalog)
@@ -198,7 +204,7 @@ impl Ingest {
         let timestamp = timestamp.max(self.next_video_from);
         let was_black = self.repeater.is_black();
         let frames = self.repeater.repeat(codec, wall, timestamp);
-        self.next_video_from = timestamp + 1_000 * frames.len() as u64;
+        self.next_video_from = timestamp + REPEAT_STEP * frames.len() as u64;
         let is_black = self.repeater.is_black();
         self.changed |= is_black != was_black;
         let mut ingested = Vec::new();
@@ -227,7 +233,7 @@ impl Ingest {
         let timestamp = timestamp.max(self.next_video_from);
         let frames = self.repeater.resume(timestamp);
         if !frames.is_empty() {
-            self.next_video_from = timestamp + 1_000 * frames.len() as u64;
+            self.next_video_from = timestamp + REPEAT_STEP * frames.len() as u64;
             self.changed = true;
         }
         let output = |frame: Sample| {

@@ -463,3 +463,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_a_screen_with_an_image_may_send_nothing() {
+    for source in [VideoSource::Camera, VideoSource::Screen] {
+        let mut ingest = Ingest::new();
+        ingest.set_video_source(source);
+        push(&mut ingest, Kind::Video, 0, video_config());
+        assert!(!ingest.shows_screen());
+        push(&mut ingest, Kind::Video, 0, video_frame(true));
+        push(&mut ingest, Kind::Video, 300, video_frame(false));
+        assert_eq!(ingest.shows_screen(), source == VideoSource::Screen);
+    }
+}

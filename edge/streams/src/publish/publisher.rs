@@ -137,7 +137,8 @@ impl Publisher {
         self.claim.current.registration.key_frame_requests()
     }
 
-    /// Counts bytes from the client. A publisher that sends none is idle.
+    /// Counts bytes from the client. A publisher that sends none is idle, unless it shows a screen. So the protocol
+    /// must notice a dead connection itself.
     pub fn received(&mut self, bytes: usize) {
         self.last_received = Instant::now();
         self.session.received(bytes);
@@ -264,7 +265,7 @@ impl Publisher {
                     let newer = self.leaving.map_or(own, |(_, newer)| newer);
                     return End::Superseded { own, newer };
                 }
-                () = &mut self.idle => {
+                () = &mut self.idle, if !self.ingest.shows_screen() => {
                     let deadline = self.last_received + self.idle_limit;
                     if deadline <= Instant::now() {
                         return End::Idle(self.idle_limit);
