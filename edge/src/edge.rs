@@ -245,6 +245,11 @@ impl Edge {
 
 async fn serve_rtmp(streams: Arc<Streams>, accepted: Accepted) {
     let peer = accepted.peer;
+    // A still screen sends nothing, and encoders answer no RTMP ping meanwhile. Other clients reach one of these limits first.
+    let limit = streams.limits.publisher_idle + streams.limits.stall;
+    if let Err(error) = accepted.set_keepalive(limit) {
+        tracing::warn!(%peer, %error, "cannot enable TCP keepalive");
+    }
     if let Some((socket, slot)) = Box::pin(accepted.open()).await {
         longspan_rtmp::serve(streams, socket, peer, slot).await;
     }

@@ -9,7 +9,7 @@ use longspan_streams::{
     pools::{Pool, Slot},
 };
 use longspan_tls::Acceptor;
-use socket2::SockRef;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
     time::timeout,
@@ -26,6 +26,9 @@ const BACKLOG: u32 = 1_024;
 /// The kernel takes no further packet for a connection that has this many bytes unsent (`TCP_NOTSENT_LOWAT`). By default
 /// it takes megabytes, which hide a slow viewer and delay its audio by a minute.
 const MAX_UNSENT: u32 = 16 * 1024;
+
+/// The time before and between TCP keepalive probes.
+const KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// A listener that accepts a bounded number of connections at once.
 pub(crate) struct Listener {
@@ -60,6 +63,14 @@ impl Accepted {
             Ok(Ok(1)) => Some(first[0]),
             _ => None,
         }
+    }
+
+    /// Makes the connection fail once the client has acknowledged neither data nor keepalive probes for `limit`.
+    pub(crate) fn set_keepalive(&self, limit: Duration) -> io::Result<()> {
+        let socket = SockRef::from(&self.tcp);
+        let probes = TcpKeepalive::new().with_time(KEEPALIVE);
+        socket.set_tcp_keepalive(&probes.with_interval(KEEPALIVE))?;
+        socket.set_tcp_user_timeout(Some(limit))
     }
 
     /// The connection as it is.
