@@ -43,6 +43,8 @@ struct Group {
     expects_video: bool,
     last_event: Time,
     is_cut: bool,
+    /// It was cut before the next group had audio, so its silence ends with its video.
+    is_cut_before_audio: bool,
 }
 
 #[derive(Debug, Default)]
@@ -214,6 +216,7 @@ impl Cutter {
             return;
         };
         group.is_cut = true;
+        group.is_cut_before_audio = next[Kind::Audio as usize].is_none();
         let [video, audio] = &mut group.tracks;
         // Group 0 may be the audio before the first key frame.
         let lacks_video = video.start.is_none() && group.expects_video && has_video && number > 0;
@@ -262,8 +265,14 @@ impl Cutter {
         let offset = epoch.map_or(0, |it| it.saturating_sub_unsigned(self.origin));
         let mut earlier = self.groups.range(..received.group).rev();
         let last_audio = earlier.find_map(|(_, group)| group.tracks[Kind::Audio as usize].newest);
+        let fills_start = received.piece == 0
+            && received.group.checked_sub(1).is_none_or(|previous| {
+                self.groups
+                    .get(&previous)
+                    .is_some_and(|group| group.is_cut_before_audio)
+            });
         self.ready
-            .extend(received.into_segment(&self.catalog, offset, last_audio));
+            .extend(received.into_segment(&self.catalog, offset, last_audio, fills_start));
     }
 }
 

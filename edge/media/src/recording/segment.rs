@@ -53,12 +53,13 @@ pub(super) struct Received {
 
 impl Received {
     /// `offset` is added to all timestamps. `last_audio` is the timestamp of the last audio frame in earlier groups.
-    /// None without samples.
+    /// `fills_start`: no earlier segment has the silence before its first audio. None without samples.
     pub fn into_segment(
         self,
         catalog: &Catalog,
         offset: i64,
         last_audio: Option<u64>,
+        fills_start: bool,
     ) -> Option<Segment> {
         let [mut video, audio] = self.samples;
         let frames = [video.len() as u32, audio.len() as u32];
@@ -80,7 +81,6 @@ impl Received {
             video.push(black_frame(format.codec(), start));
         }
         // Each hole in the audio is filled by the segment before it, unless that had to end without knowing of it.
-        let is_first = self.group == 0 && self.piece == 0;
         // Some publishers' audio has later timestamps than the video that it comes with.
         let hole = |last_audio: Option<u64>, boundary: u64| {
             let lead = last_audio.map(|last| last.saturating_sub(boundary));
@@ -89,7 +89,7 @@ impl Received {
         };
         let hole_at_end = hole(audio.last().map(|last| last.timestamp).or(last_audio), end);
         let allowed = match last_audio {
-            _ if is_first => 0,
+            _ if fills_start => 0,
             Some(_) => hole(last_audio, start),
             None => hole_at_end,
         };
