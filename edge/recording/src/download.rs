@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use longspan_media::fmp4::Movie;
+use longspan_media::{Kind, fmp4::Movie};
 use longspan_proto::control::StoredExport;
 
 use crate::{
@@ -45,6 +45,7 @@ pub struct Download {
 
 enum Piece {
     Segment(Box<Segment>),
+    Silence(Bytes),
     Object(String, Range<u64>),
 }
 
@@ -78,30 +79,41 @@ impl Download {
         name: &str,
         time: Range<u64>,
     ) -> Result<Download, ReplayError> {
-        let positions: Vec<_> = {
+        let (positions, main) = {
             let index = archive.index.read();
-            let all = placed(&index, name).into_iter();
-            let wanted = all.filter(|it| time.contains(&(it.0 / 1_000)));
-            wanted.map(|it| it.1.position).collect()
+            let mut wanted = placed(&index, name);
+            wanted.retain(|(at, _)| time.contains(&(at / 1_000)));
+            let wanted = || wanted.iter().map(|(_, segment)| segment);
+            // The silence before a publisher's first audio was recorded without knowing its config.
+            let main = wanted()
+                .find(|segment| has_audio(segment))
+                .or(wanted().next());
+            (
+                Vec::from_iter(wanted().map(|segment| segment.position)),
+                main.ok_or(ReplayError::UnknownFile)?.format.clone(),
+            )
         };
         let headers = stream::iter(positions).map(|it| archive.header(name, it));
         let mut headers = headers.buffered(HEADERS);
-        let (mut movie, mut segments) = (Movie::default(), Vec::<Segment>::new());
+        let (mut movie, mut segments) = (Movie::default(), Vec::<(Segment, Bytes)>::new());
         while let Some(found) = headers.try_next().await? {
             let Some((segment, header)) = found else {
                 continue;
             };
             let before = segments.last();
-            if before.is_some_and(|it| !it.format.continues(&segment.format)) {
-                return Err(ReplayError::SeveralCodecs);
-            }
-            let follows = before.is_some_and(|it| it.is_followed_by(segment.position));
+            let follows = before.is_some_and(|(before, _)| before.is_followed_by(segment.position));
             let size = (segment.bytes, segment.duration);
-            if movie
-                .push(&header, size, &segment.format.catalog(), follows)
-                .is_ok()
-            {
-                segments.push(segment);
+            let format = segment.format.with_audio_of(&main);
+            let silence = if main.continues(&segment.format) {
+                let pushed = movie.push(&header, size, &format.catalog(), follows);
+                pushed.map(|()| Bytes::new())
+            } else if main.continues(&format) && !has_audio(&segment) {
+                movie.push_silent(&header, size, &format.catalog(), follows)
+            } else {
+                return Err(ReplayError::SeveralCodecs);
+            };
+            if let Ok(silence) = silence {
+                segments.push((segment, silence));
             }
         }
         drop(headers);
@@ -110,12 +122,14 @@ impl Download {
         }
         let header = movie.header();
         let mut end = header.len() as u64;
-        let place = |it: Segment| {
-            end += it.bytes;
-            (end - it.bytes..end, Piece::Segment(Box::new(it)))
+        let place = |(segment, silence): (Segment, Bytes)| {
+            let (start, middle) = (end, end + segment.bytes);
+            end = middle + silence.len() as u64;
+            let silence = (end > middle).then_some((middle..end, Piece::Silence(silence)));
+            std::iter::once((start..middle, Piece::Segment(Box::new(segment)))).chain(silence)
         };
         Ok(Download {
-            segments: segments.into_iter().map(place).collect(),
+            segments: segments.into_iter().flat_map(place).collect(),
             etag: format!("\"{}\"", &sha256(&header)[..32]),
             archive,
             header,
@@ -145,6 +159,7 @@ impl Download {
             async move {
                 let (place, wanted) = match &download.segments[at] {
                     (place, Piece::Segment(wanted)) => (place, wanted),
+                    (place, Piece::Silence(bytes)) => return Ok(within(place, bytes.clone())),
                     (place, Piece::Object(path, range)) => {
                         let bytes = download
                             .archive
@@ -171,4 +186,8 @@ impl Download {
         let segments = stream::iter(first..last).map(segment).buffered(READ_AHEAD);
         stream::iter([Ok(header)]).chain(segments)
     }
+}
+
+fn has_audio(segment: &Segment) -> bool {
+    segment.frames[Kind::Audio as usize] > 0
 }

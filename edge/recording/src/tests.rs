@@ -4,10 +4,13 @@ use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use longspan_media::recording as media;
+use longspan_media::{
+    GroupStart, Kind, Sample, Silence, TrackEvent, VideoCodec, aac, black_frame, recording as media,
+};
 use longspan_proto::{
     control::{Publication, RecordingSummary, StoredRecording, store_query::Request},
     ids::Generation,
+    time::Time,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -21,6 +24,7 @@ use crate::{
     index::{Entry, Index, Position},
     manifest::Manifest,
     pages,
+    replay_error::ReplayError,
     spool::Spools,
     storage::{Storage, Stores},
     survey, transfer,
@@ -92,12 +96,18 @@ fn segment(edge: &str, group: u64, frames: u32) -> (Entry, Bytes) {
 
 /// Uploads each in a batch of its own.
 async fn record(archive: &Archive, edge: &str, segments: &[(u64, u32)]) {
+    let segments = segments
+        .iter()
+        .map(|(group, frames)| segment(edge, *group, *frames));
+    upload(archive, edge, segments).await;
+}
+
+async fn upload(archive: &Archive, edge: &str, segments: impl Iterator<Item = (Entry, Bytes)>) {
     let folder = TempDir::new().unwrap();
     let spools = Spools::open(folder.path().into(), 1 << 20).unwrap();
     let spool = spools.spool("rec-1");
     let mut uploader = Uploader::new(&archive.recording, spool.clone(), edge);
-    for (group, frames) in segments {
-        let (entry, object) = segment(edge, *group, *frames);
+    for (entry, object) in segments {
         spool.push(entry, object).await.unwrap();
         uploader.upload(&archive.storage, true).await.unwrap();
     }
@@ -422,6 +432,72 @@ fn late_key_frames_split_no_span_and_a_lasting_shift_does() {
         .iter()
         .map(|it| (it.start_ms - STARTED_MS, it.position_ms));
     assert_eq!(Vec::from_iter(starts), [(0, 0), (12_700, 12_000)]);
+}
+
+/// Two seconds of black for each AAC config, with audio unless that is empty.
+fn cut(configs: &[&'static [u8]]) -> Vec<media::Segment> {
+    let mut cutter = media::Cutter::new(Arc::default(), 0);
+    for (group, config) in (0..).zip(configs) {
+        let timestamp = group * 2_000_000;
+        let silence = aac::Config::parse(config)
+            .ok()
+            .and_then(|config| Silence::new(&config));
+        let audio = silence
+            .iter()
+            .flat_map(|silence| silence.between(timestamp, timestamp + 2_000_000));
+        let audio = audio.map(|sample| Sample {
+            config: Some(Bytes::from_static(config)),
+            ..sample
+        });
+        let start = GroupStart {
+            group,
+            first_index: 0,
+            timestamp,
+            origin_time: STARTED_MS * 1_000 + timestamp,
+        };
+        cutter.push(Time::ZERO, Kind::Video, TrackEvent::Group(start));
+        for (index, sample) in (0..)
+            .zip(audio)
+            .chain([(0, black_frame(VideoCodec::H264, timestamp))])
+        {
+            cutter.push(
+                Time::ZERO,
+                sample.kind,
+                TrackEvent::Sample {
+                    group,
+                    index,
+                    sample,
+                },
+            );
+        }
+    }
+    cutter.finish(None).collect()
+}
+
+#[tokio::test]
+async fn a_download_spans_the_start_of_the_audio_but_no_change_of_its_config() {
+    let segments = cut(&[&[], &[], &[0x12, 0x08], &[0x11, 0x90]]);
+    let directory = TempDir::new().unwrap();
+    let archive = Arc::new(archive(directory.path(), packed()));
+    let stream = "teacher".parse().unwrap();
+    let entries = segments.iter().map(|cut| {
+        (
+            Entry::segment("a", &stream, Generation(1), cut),
+            cut.data.clone(),
+        )
+    });
+    upload(&archive, "a", entries).await;
+    finish(&archive).await;
+    let until = |ms| Download::new(archive.clone(), "teacher", 0..STARTED_MS + ms);
+    assert!(matches!(
+        until(8_000).await,
+        Err(ReplayError::SeveralCodecs)
+    ));
+    let download = Arc::new(until(6_000).await.unwrap());
+    let size = download.size();
+    let file: Vec<Bytes> = download.read(0..size).try_collect().await.unwrap();
+    assert_eq!(file.concat().len() as u64, size);
+    assert!(file.concat().ends_with(&segments[2].data));
 }
 
 fn lines(page: &[u8]) -> Vec<Value> {

@@ -5,11 +5,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
     boxes::{put_box, put_full_box},
+    fragment::{TrackRun, fragment},
     init::{TrackBox, put_movie_header, put_track},
     read::{InvalidSegment, StoredRun, runs},
-    track_format::timescale,
+    track_format::{TrackFormat, timescale},
 };
-use crate::{Catalog, Kind, TrackInfo};
+use crate::{Catalog, Kind, Silence, TrackInfo};
 
 /// Builds the header.
 #[derive(Debug, Default)]
@@ -47,11 +48,48 @@ impl Movie {
     pub fn push(
         &mut self,
         header: &[u8],
+        size: (u64, u64),
+        catalog: &Catalog,
+        follows: bool,
+    ) -> Result<(), InvalidSegment> {
+        self.push_runs(runs(header)?, size, catalog, follows)
+    }
+
+    /// The same for a segment whose audio is silence with another config than the catalog's. Returns the silence that
+    /// replaces it, which must follow the segment in the file.
+    pub fn push_silent(
+        &mut self,
+        header: &[u8],
+        (len, duration): (u64, u64),
+        catalog: &Catalog,
+        follows: bool,
+    ) -> Result<Bytes, InvalidSegment> {
+        let mut kept = runs(header)?;
+        let replaced = kept.pop_if(|run| run.kind == Kind::Audio);
+        let silence = replaced.and_then(|run| silent_fragment(&run, catalog));
+        if let Some(silence) = &silence {
+            kept.extend(runs(silence)?.into_iter().map(|run| StoredRun {
+                offset: len + run.offset,
+                ..run
+            }));
+        }
+        let silence = silence.unwrap_or_default();
+        self.push_runs(
+            kept,
+            (len + silence.len() as u64, duration),
+            catalog,
+            follows,
+        )?;
+        Ok(silence)
+    }
+
+    fn push_runs(
+        &mut self,
+        runs: Vec<StoredRun>,
         (len, duration): (u64, u64),
         catalog: &Catalog,
         follows: bool,
     ) -> Result<(), InvalidSegment> {
-        let runs = runs(header)?;
         let video = runs.iter().find(|it| it.kind == Kind::Video);
         let start = i128::from(video.ok_or(InvalidSegment)?.time);
         if !follows || self.bytes == 0 {
@@ -178,6 +216,26 @@ impl Tables {
             out.put_u64(base + it.0)
         });
     }
+}
+
+/// Silence in the catalog's audio config, for the time of `run`.
+fn silent_fragment(run: &StoredRun, catalog: &Catalog) -> Option<Bytes> {
+    let silence = Silence::of(catalog)?;
+    // A damaged header must not cause hours of it.
+    let longest = timescale(Kind::Audio) / 4;
+    let durations = run
+        .samples
+        .iter()
+        .map(|sample| u64::from(sample.duration.min(longest)));
+    let [from, to] = [run.time, run.time.checked_add(durations.sum())?]
+        .map(|time| (u128::from(time) * 1_000_000 / u128::from(timescale(Kind::Audio))) as u64);
+    let samples = Vec::from_iter(silence.between(from, to));
+    let run = TrackRun {
+        kind: Kind::Audio,
+        samples: &samples,
+        end: samples.last()?.timestamp + silence.frame_duration(),
+    };
+    Some(fragment(&TrackFormat::new(catalog), 0, &[run]))
 }
 
 /// Appends a value to a run-length table.

@@ -7,12 +7,12 @@ use longspan_proto::time::Time;
 
 use super::{Cutter, Segment};
 use crate::{
-    AudioCodec, Kind,
+    AudioCodec, Kind, VideoSource,
     fmp4::Movie,
     irregular::{
         origin::{Sent, publish},
         playback::{Output, Playback},
-        source::sources,
+        source::{Source, VIDEO_CONFIGS, sources},
     },
 };
 
@@ -40,6 +40,45 @@ fn the_file_of_an_irregular_source_has_no_hole_and_stays_in_sync() {
         }
         play(&[&movie.header()[..], &media].concat()).assert_plays(&sent, Output::Recording);
     }
+}
+
+#[test]
+fn silence_before_late_audio_gets_its_codec_in_the_file() {
+    let mut source = Source::empty(VideoSource::Camera, AudioCodec::Opus);
+    for time in (0..20_000_000).step_by(20_000) {
+        source.send_video(
+            time,
+            time,
+            (time % 2_000_000 == 0).then_some(VIDEO_CONFIGS[0]),
+        );
+        if time >= 15_000_000 {
+            source.send_audio(time, time);
+        }
+    }
+    let (sent, mut movie, mut media) = (publish(source), Movie::default(), Vec::new());
+    let segments = record(&sent);
+    let main = &segments.last().unwrap().format;
+    assert!(!main.continues(&segments[0].format));
+    for Segment {
+        data,
+        duration,
+        format,
+        ..
+    } in &segments
+    {
+        let (size, catalog) = (
+            (data.len() as u64, *duration),
+            format.with_audio_of(main).catalog(),
+        );
+        media.extend_from_slice(data);
+        match main.continues(format) {
+            true => movie.push(data, size, &catalog, true).unwrap(),
+            false => media.extend(movie.push_silent(data, size, &catalog, true).unwrap()),
+        }
+    }
+    let playback = play(&[&movie.header()[..], &media].concat());
+    assert_eq!(playback.0[Kind::Audio as usize][0].span, 0..20_000);
+    playback.assert_plays(&sent, Output::Recording);
 }
 
 fn record(sent: &[(u64, Sent)]) -> Vec<Segment> {

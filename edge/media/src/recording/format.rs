@@ -58,6 +58,14 @@ impl Format {
         catalog
     }
 
+    /// Its video with the audio of `other`.
+    pub fn with_audio_of(&self, other: &Format) -> Format {
+        Format {
+            audio: other.audio.clone(),
+            ..self.clone()
+        }
+    }
+
     /// Whether one pair of decoders plays both: at most the video's parameters differ.
     pub fn continues(&self, other: &Format) -> bool {
         self.codec == other.codec && is_same_audio_config(&self.audio, &other.audio)
