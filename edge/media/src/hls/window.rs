@@ -14,7 +14,11 @@ pub const LISTED: u64 = 6;
 /// can start without a pause.
 pub const LISTED_TARGETS: u64 = 3;
 
-/// The same for a stream with parts: more than the Skip Boundary, so that delta updates have something to skip.
+/// Fewer segments are served once they last as long as three usual ones, in µs. Three long ones would take longer than
+/// players wait for a playlist.
+const STARTABLE: u64 = 6_000_000;
+
+/// [`LISTED_TARGETS`] for a stream with parts: more than the Skip Boundary, so that delta updates have something to skip.
 const LISTED_TARGETS_WITH_PARTS: u64 = 8;
 
 /// For how many target durations parts are listed (RFC 8216bis §6.2.2).
@@ -158,9 +162,10 @@ impl Window {
         self.ended
     }
 
-    /// Whether there are enough segments for a player to start without a pause.
+    /// Whether there are enough segments for a player to start.
     pub fn is_startable(&self) -> bool {
-        self.ended || self.listed().count() as u64 >= LISTED_TARGETS
+        let duration: u64 = self.listed().map(|entry| entry.segment.duration).sum();
+        self.ended || self.listed().count() as u64 >= LISTED_TARGETS || duration >= STARTABLE
     }
 
     /// Whether the playlist has the segment with this number, or its part with this index, or a later one.

@@ -125,6 +125,19 @@ fn three_target_durations_are_listed_whatever_the_segments() {
 }
 
 #[test]
+fn players_can_start_with_fewer_long_segments() {
+    for (seconds, needed) in [(3, 2), (5, 2), (6, 1), (8, 1)] {
+        let long = |sequence| Segment {
+            duration: seconds * 1_000_000,
+            target: seconds,
+            ..segment(7, sequence)
+        };
+        assert!(!window((1..needed).map(long)).is_startable());
+        assert!(window((0..needed).map(long)).is_startable());
+    }
+}
+
+#[test]
 fn players_can_start_with_three_segments() {
     let mut window = window([segment(7, 1), segment(7, 2)]);
     assert!(!window.is_startable());
