@@ -49,8 +49,17 @@ test("a view's start and first stall are each reported until an edge has them, u
   assert.equal(view.due(40_000, "mp4"), undefined);
 });
 
-test("a view that shows nothing is a slow start, unless it is closed at once", () => {
+test("a view that shows nothing is a slow start and a stall, unless it is closed at once", () => {
   const view = new ViewFacts(0);
-  assert.equal(view.due(500, "hls"), undefined);
-  assert.deepEqual(view.due(10_000, "hls"), { transport: "hls", start_ms: 10_000 });
+  assert.equal(view.due(1_000, "hls"), undefined);
+  assert.deepEqual(view.due(10_000, "hls"), { transport: "hls", start_ms: 10_000, first_stall: true });
+});
+
+test("a start after 5 s is a stall", () => {
+  for (const [ms, isStall] of [[4_999, undefined], [5_000, true]]) {
+    const view = new ViewFacts(0);
+    view.started(ms, "hls");
+    view.ended(9_000);
+    assert.equal(view.due(9_000, "hls").first_stall, isStall);
+  }
 });

@@ -64,28 +64,48 @@ export class PlaybackCounts {
 /** What is reported once for each view, under the transport with which it began. */
 export interface ViewReport { transport: string; start_ms?: number; first_stall?: true }
 
-/** A view that has shown nothing for this long is reported as a slow start. */
+/** Edges count a later start as slow. A view that ends sooner without playing is not reported. */
+export const FAST_START_MS = 1_000;
+/** Waiting this long for the start is a stall. */
 const NO_START_MS = 5_000;
 
 export class ViewFacts {
   private start: { transport: string; start_ms: number } | null = null;
   private hasStalled = false;
-  private reported: Partial<ViewReport> = {};
+  private hasPlayed = false;
+  private readonly reported = new Set<string>();
 
   constructor(private readonly opened: number) {}
 
-  started(now: number, transport: string): void { this.start ??= { transport, start_ms: Math.round(now - this.opened) }; }
+  /** Audio or video plays. */
+  started(now: number, transport: string): void {
+    this.waited(now, transport);
+    this.hasPlayed = true;
+  }
+
   stalled(): void { this.hasStalled = true; }
+
+  /** Giving up before the start is a stall. */
+  ended(now: number): void { if (!this.hasPlayed && this.isSlow(now)) this.stalled(); }
 
   /** What no edge has been `sent` yet. `wanted`: the transport that is being tried. */
   due(now: number, wanted: string | undefined): ViewReport | undefined {
-    if (wanted && now - this.opened >= NO_START_MS) this.started(now, wanted);
-    const [isNew, isStallNew] = [this.reported.start_ms === undefined, this.hasStalled && !this.reported.first_stall];
+    if (wanted && this.isSlow(now)) this.waited(now, wanted);
+    const [isNew, isStallNew] = [!this.reported.has("start_ms"), this.hasStalled && !this.reported.has("first_stall")];
     if (!this.start || (!isNew && !isStallNew)) return undefined;
     return { transport: this.start.transport, ...(isNew && this.start), ...(isStallNew && { first_stall: true }) };
   }
 
-  sent(report: ViewReport | undefined): void { this.reported = { ...this.reported, ...report }; }
+  sent(report: ViewReport | undefined): void { for (const fact in report) this.reported.add(fact); }
+  /** A report that was `sent` is due again. */
+  failed(report: ViewReport | undefined): void { for (const fact in report) this.reported.delete(fact); }
+
+  private isSlow(now: number): boolean { return Math.round(now - this.opened) > FAST_START_MS; }
+
+  private waited(now: number, transport: string): void {
+    this.start ??= { transport, start_ms: Math.round(now - this.opened) };
+    if (!this.hasPlayed && now - this.opened >= NO_START_MS) this.stalled();
+  }
 }
 
 const none = () => ({ stalls: 0, stalled_ms: 0, frames: 0, dropped_frames: 0, moves: 0 });

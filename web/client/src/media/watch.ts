@@ -1,6 +1,6 @@
 // `watch`: a stream in an element of a page, over WebRTC, live MP4 or HLS.
 
-import { listen, timeoutSignal } from "../abort.js";
+import { listen } from "../abort.js";
 import { rtt } from "../rtt.js";
 import { Adaptation } from "./adaptation.js";
 import { type Carrier, EdgeSessions, type Link, type StreamOptions, type Token } from "./edge-sessions.js";
@@ -13,7 +13,7 @@ import { HlsCdn } from "./hls-cdn.js";
 import { httpOf } from "./hls-edges.js";
 import { HlsJsPlayback } from "./hls-js.js";
 import { HlsPlayback, playsHls, StreamPlayback, type Throughput } from "./playback.js";
-import { PlaybackCounts, ViewFacts } from "./playback-report.js";
+import { PlaybackReporter } from "./playback-reporter.js";
 import { Player } from "./player.js";
 import { type Quality, QualityMeter, RtcSampler, SAMPLE_MS } from "./quality.js";
 import { AUDIO_ONLY, MAIN } from "./rendition-choice.js";
@@ -84,9 +84,6 @@ export function watch(options: WatchOptions): Viewer { return new Viewer(options
 /** The error of an edge that would have to convert the stream's audio for a transport, and is at its limit. */
 const TRANSCODE_LIMIT = "too_many_transcodes";
 
-/** How often playback is reported while something is wrong. */
-const REPORT_MS = 10_000;
-
 /** After a switch of renditions, how long the old one may still fill a slow link. */
 const SWITCH_MS = 10_000;
 
@@ -130,12 +127,7 @@ export class Viewer extends Emitter<WatchEvent> {
   private isMuted = true;
   /** The layers above each other: the newest one shown is on top. */
   private layers = 0;
-  private readonly counts = new PlaybackCounts(performance.now());
-  private readonly view = new ViewFacts(performance.now());
-  private readonly stopReports = every(REPORT_MS, () => void this.sendReport());
-  /** Edges of an older release, which accept no reports. */
-  private readonly withoutReports = new Set<string>();
-  private reportRtt: number | undefined;
+  private readonly reporter: PlaybackReporter;
   private isSpeaking = false;
   /** The browser decodes the stream's video in no transport. */
   private lacksCodec = false;
@@ -148,7 +140,8 @@ export class Viewer extends Emitter<WatchEvent> {
     if (getComputedStyle(options.into).position === "static") options.into.style.position = "relative";
     this.resizes.observe(options.into);
     listen(globalThis, "online", () => this.decide(() => this.choice.forgive(performance.now())), { signal: this.listening.signal });
-    listen(document, "visibilitychange", () => this.counts.pause(performance.now()), { signal: this.listening.signal });
+    this.reporter = new PlaybackReporter(options, () => (
+      { edge: this.refusal ? undefined : this.url ?? this.urls[0], transport: this.transport, wanted: this.choice.running[0] }), this.listening.signal);
     const [room, stream] = [options.room, options.stream].map(encodeURIComponent);
     const edge = () => this.url ?? this.urls[0] ?? "";
     this.adaptation = new Adaptation({
@@ -206,8 +199,6 @@ export class Viewer extends Emitter<WatchEvent> {
   }
 
   close(): void {
-    if (!this.listening.signal.aborted) void this.sendReport();
-    this.stopReports();
     this.stopSamples();
     this.resizes.disconnect();
     this.adaptation.close();
@@ -249,7 +240,7 @@ export class Viewer extends Emitter<WatchEvent> {
         if (problem?.code === "unsupported") this.lose(transport, new LongspanError("unsupported", `this browser cannot play ${problem.detail}`), "hide");
       },
       frame: (dropped) => {
-        if (isSeen()) dropped === null ? this.counts.pause(performance.now()) : this.counts.frame(performance.now(), dropped);
+        if (isSeen()) dropped === null ? this.reporter.counts.pause(performance.now()) : this.reporter.counts.frame(performance.now(), dropped);
       },
       silenced: () => {
         this.isMuted = true;
@@ -284,7 +275,7 @@ export class Viewer extends Emitter<WatchEvent> {
   private reportVideo(): void {
     const transport = this.transport ?? this.choice.running[0];
     const paused = this.isAudioOnly ? "user" : transport && this.starved.has(transport) ? "bandwidth" : null;
-    if (paused === "bandwidth") this.view.stalled();
+    if (paused === "bandwidth") this.reporter.view.stalled();
     if (paused !== this.videoPaused) this.emit({ type: "video", paused: this.videoPaused = paused });
   }
 
@@ -329,7 +320,7 @@ export class Viewer extends Emitter<WatchEvent> {
 
   private shown(transport: Transport): void {
     const isNew = this.transport !== transport;
-    this.view.started(performance.now(), transport);
+    this.reporter.view.started(performance.now(), transport);
     this.transport = transport;
     this.phase = "playing";
     this.errors.delete(transport);
@@ -393,30 +384,6 @@ export class Viewer extends Emitter<WatchEvent> {
     this.emit({ type: "problem", problem: limit && isRetry && this.transport === null ? refused(limit) : problem });
   }
 
-  private async sendReport(): Promise<void> {
-    const [now, edge] = [performance.now(), this.url ?? this.urls[0]];
-    const counted = this.counts.due(now);
-    if (counted?.stalls) this.view.stalled();
-    const view = this.view.due(now, this.choice.running[0]);
-    const report = counted ?? (view && this.counts.due(now, true));
-    if (!report || edge === undefined || this.withoutReports.has(edge) || this.refusal) return;
-    const { room, stream } = this.options;
-    // As plain text it needs no preflight request.
-    const body = JSON.stringify({ ...report, transport: this.transport ?? "", rtt_ms: this.reportRtt, view });
-    try {
-      const url = await this.address(edge, `playback/${encodeURIComponent(room)}/${encodeURIComponent(stream)}`);
-      const began = performance.now();
-      const { status } = await fetch(url, { method: "POST", body, keepalive: true, signal: timeoutSignal(REPORT_MS / 2) });
-      this.reportRtt = Math.round(performance.now() - began);
-      if (status === 404) this.withoutReports.add(edge);
-      if (status === 429 || status >= 500) return;
-      this.counts.sent(now, report);
-      this.view.sent(view);
-    } catch {
-      // The next report has these counts too.
-    }
-  }
-
   private status(): void {
     const { phase, transport, url } = this;
     const error = this.refusal?.error ?? [...this.errors.values()].slice(-1)[0] ?? null;
@@ -428,7 +395,7 @@ export class Viewer extends Emitter<WatchEvent> {
     if (this.transport !== null && this.transport !== transport) return;
     const from = this.url;
     this.url = url;
-    if (from !== null && from !== url && why !== "") this.counts.moved();
+    if (from !== null && from !== url && why !== "") this.reporter.counts.moved();
     if (from !== url) this.emit({ type: "moved", url, from, why });
   }
 
