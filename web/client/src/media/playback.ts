@@ -40,8 +40,14 @@ export interface Throughput {
 
 /** How long a stream may have no picture before its sound is played alone: elements wait for a picture otherwise. */
 const VIDEO_CHECK_MS = 1_500;
-/** A track that receives packets gets this many times as long. They may be only padding. */
+/** A track that receives packets gets this many times as long, unless they are known to be only padding. */
 const PATIENT_CHECKS = 3;
+
+/** Whether a frame may be on its way. Padding unmutes a track, but does not count in `bytesReceived`. */
+export function expectsFrame(track: MediaStreamTrack, stats: RTCStatsReport | null | undefined): boolean {
+  const inbound = [...stats?.values() ?? []].find(({ type, trackIdentifier }) => type === "inbound-rtp" && trackIdentifier === track.id);
+  return !track.muted && inbound?.bytesReceived !== 0;
+}
 
 /** A stream of tracks; `ended` is called when it is not shown any more. */
 export class StreamPlayback implements Playback {
@@ -49,13 +55,13 @@ export class StreamPlayback implements Playback {
   /** Waits for the first frame of a video track that was set aside. */
   private probe: HTMLVideoElement | null = null;
 
-  constructor(private readonly video: HTMLVideoElement, private readonly stream: MediaStream, private readonly ended: () => void) {
+  constructor(private readonly video: HTMLVideoElement, private readonly stream: MediaStream, private readonly ended: () => void, stats?: () => RTCStatsReport | null) {
     video.srcObject = stream;
     let checks = 0;
     this.stopChecks = every(VIDEO_CHECK_MS, () => {
       const [videoTrack] = stream.getVideoTracks();
       if (!videoTrack || video.readyState > 0 || stream.getAudioTracks().length === 0) return this.stopChecks();
-      if (!videoTrack.muted && ++checks < PATIENT_CHECKS) return;
+      if (expectsFrame(videoTrack, stats?.()) && ++checks < PATIENT_CHECKS) return;
       stream.removeTrack(videoTrack);
       this.probe = Object.assign(document.createElement("video"), { muted: true, srcObject: new MediaStream([videoTrack]) });
       this.probe.onloadedmetadata = () => {

@@ -408,7 +408,7 @@ export class Viewer extends Emitter<WatchEvent> {
       prepare: (sections) => { for (const kind of !this.lacksCodec && !this.isAudioOnly ? ["audio", "video"] : ["audio"]) sections.addTransceiver(kind, { direction: "recvonly" }); },
       use: (link, why) => {
         current = link;
-        screen.show((video) => new StreamPlayback(video, link.received, () => link.close()));
+        screen.show((video) => new StreamPlayback(video, link.received, () => link.close(), () => link.stats));
         if (link.edge) this.moved("webrtc", link.edge, why);
       },
       paused: (isPaused) => {
