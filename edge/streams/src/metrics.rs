@@ -56,8 +56,9 @@ pub(crate) fn describe() {
     );
     describe_counter!(
         "longspan_views_stalled_total",
-        "Views whose video has stood still for more than 1.5 s or was paused for lack of bandwidth, by transport"
+        "Views whose video has stood still for more than 1.5 s or was paused for lack of bandwidth, or that did not start within 5 s, by transport"
     );
+    crate::quality::register_metrics();
     describe_counter!(
         "longspan_video_pauses_total",
         "Times that a slow viewer's video was paused to keep its audio, by protocol"

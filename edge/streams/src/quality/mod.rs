@@ -29,6 +29,7 @@ use self::{delivery::Deliveries, session::Subject};
 pub(crate) use self::{
     feed::{FeedLog, TrackLog},
     session::Open,
+    views::register_metrics,
 };
 pub use self::{player::PlayerReport, session::SessionLog};
 use crate::{auth::Verb, permit::Permit};
