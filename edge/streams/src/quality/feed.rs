@@ -11,7 +11,7 @@ use longspan_relay::forward::{LocalEvent, Punctuality};
 use longspan_telemetry::{Feed, Stalls};
 use parking_lot::Mutex;
 
-use super::now_ms;
+use super::{now_ms, pauses::Pauses};
 
 pub(crate) struct FeedLog {
     pub(super) room: RoomName,
@@ -21,21 +21,32 @@ pub(crate) struct FeedLog {
 }
 
 /// How one of a reader's tracks arrives, until it is dropped.
-pub(crate) struct TrackLog(Arc<Mutex<Punctuality>>);
+pub(crate) struct TrackLog {
+    punctuality: Arc<Mutex<Punctuality>>,
+    /// Only of audio: the publisher's edge replaces video that stops.
+    pauses: Option<Pauses>,
+}
 
 fn now() -> Time {
     Time::from_micros(1_000 * now_ms())
 }
 
 impl TrackLog {
-    pub fn handle(&self, event: &LocalEvent) {
-        self.0.lock().handle(now(), event);
+    pub fn handle(&mut self, event: &LocalEvent) {
+        self.handle_at(now(), event);
+    }
+
+    fn handle_at(&mut self, now: Time, event: &LocalEvent) {
+        let pauses = self.pauses.as_mut();
+        if !pauses.is_some_and(|pauses| pauses.explains(now, event)) {
+            self.punctuality.lock().handle(now, event);
+        }
     }
 }
 
 impl Drop for TrackLog {
     fn drop(&mut self) {
-        self.0.lock().stop(now());
+        self.punctuality.lock().stop(now());
     }
 }
 
@@ -53,7 +64,10 @@ impl FeedLog {
     pub fn track(&self, kind: Kind, deadline: Duration) -> TrackLog {
         let track = Arc::new(Mutex::new(Punctuality::new(deadline)));
         self.tracks.lock().push((kind, track.clone()));
-        TrackLog(track)
+        TrackLog {
+            punctuality: track,
+            pauses: (kind == Kind::Audio).then(Pauses::default),
+        }
     }
 
     /// A frame has arrived. The next one is due within `limit_ms`.
@@ -108,6 +122,85 @@ impl FeedLog {
             (&mut all.stalled_ms, stalled_ms),
         ] {
             *all = own.max(*all);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use longspan_proto::wire::{Flags, Frame, GroupHeader, Priority};
+
+    use super::*;
+
+    /// Groups last a second.
+    fn begin(group: u64) -> LocalEvent {
+        LocalEvent::Group(GroupHeader {
+            subscription: 0,
+            group,
+            first_frame: 0,
+            timestamp: 1_000_000 * group,
+            origin_time: 0,
+            replay: false,
+        })
+    }
+
+    fn frame(ms: u64, age_ms: u64, replay: bool) -> LocalEvent {
+        let frame = Frame {
+            timestamp: 1_000 * ms,
+            flags: Flags {
+                replay,
+                ..Flags::default()
+            },
+            priority: Priority::Realtime,
+            payload: bytes::Bytes::new(),
+        };
+        LocalEvent::Frame {
+            group: ms / 1_000,
+            index: 0,
+            frame,
+            age_us: 1_000 * age_ms,
+        }
+    }
+
+    fn dropped(group: u64) -> LocalEvent {
+        let from_frame = 0;
+        LocalEvent::GroupDropped { group, from_frame }
+    }
+
+    #[test]
+    fn skipped_audio_groups_are_lost_unless_the_publisher_paused() {
+        // Each event has its time of arrival, in ms.
+        let live = |ms| (ms + 50, frame(ms, 50, false));
+        let cached = |ms| (8_000, frame(ms, 8_000 - ms, true));
+        let last = |age_ms| (13_050, frame(980, age_ms, false));
+        let end = |ms| (ms, LocalEvent::GroupEnd { group: 0 });
+        let cut = (13_050, dropped(0));
+        for (case, first_group, lost_ms) in [
+            ("pause", [live(0), live(980), end(13_050)], 0),
+            ("converted", [live(0), last(50), end(13_050)], 0),
+            ("joined in it", [cached(0), cached(980), end(13_050)], 0),
+            ("outage", [live(0), live(980), end(1_050)], 12_020),
+            ("cut short", [live(0), live(980), cut], 12_020),
+            ("delayed", [live(0), last(12_070), end(13_050)], 12_020),
+            ("pause and loss", [live(0), live(980), end(12_050)], 12_020),
+        ] {
+            let room = RoomName {
+                tenant: "default".parse().unwrap(),
+                room: "math".parse().unwrap(),
+            };
+            let log = FeedLog::new(room, "lee".parse().unwrap());
+            let mut track = log.track(Kind::Audio, Duration::from_secs(1));
+            let events = [(0, begin(0))]
+                .into_iter()
+                .chain(first_group)
+                .chain([(13_050, begin(13)), live(13_000)])
+                .chain((1..13).map(|group| (16_000, dropped(group))));
+            for (ms, event) in events {
+                track.handle_at(Time::from_micros(1_000 * ms), &event);
+            }
+            let mut feed = Feed::default();
+            log.add_to(&mut feed);
+            assert_eq!(feed.audio_lost_ms, lost_ms, "{case}");
         }
     }
 }

@@ -4,6 +4,7 @@
 
 mod delivery;
 mod feed;
+mod pauses;
 mod player;
 mod session;
 mod views;

@@ -188,7 +188,7 @@ impl Source {
     fn catalog_event(&mut self, event: LocalEvent) -> Option<SourceEvent> {
         // The media is not read without a catalog, so its absence is counted here.
         if let (None, LocalEvent::End { .. }, Some(video)) =
-            (&self.catalog, &event, &self.media[Kind::Video as usize])
+            (&self.catalog, &event, &mut self.media[Kind::Video as usize])
         {
             video.log.handle(&event);
         }
