@@ -6,7 +6,6 @@ use futures_util::{FutureExt, future::BoxFuture};
 use longspan_clock::unix_micros;
 use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
 use longspan_proto::ids::Generation;
-use longspan_telemetry::{STALL_MS, STILL_STALL_MS};
 use tokio::{
     sync::Notify,
     time::{Instant, Sleep, sleep},
@@ -51,7 +50,6 @@ pub struct Publisher {
     source: VideoSource,
     /// By [`Kind`].
     muted: [bool; 2],
-    has_audio: bool,
     /// Video tracks that were forbidden and have had no key frame since.
     blanked: BTreeSet<u8>,
     overlap: Duration,
@@ -100,7 +98,6 @@ impl Streams {
             rights: permit.rights(),
             source: options.source,
             muted: [false; 2],
-            has_audio: false,
             blanked: BTreeSet::new(),
             overlap: options.overlap,
             leaving: None,
@@ -157,21 +154,8 @@ impl Publisher {
     /// Publishes a packet. After an error the client must be disconnected.
     pub fn write(&mut self, packet: Packet) -> Result<(), MediaError> {
         if matches!(packet.content, Content::Media { .. }) {
-            let is_video = packet.codec.kind() == Kind::Video;
-            self.has_audio |= !is_video;
-            let limit_ms = if self.has_audio {
-                STALL_MS
-            } else {
-                STILL_STALL_MS
-            };
-            let may_stand_still = is_video && self.source == VideoSource::Screen;
-            let track = (!may_stand_still).then(|| packet.codec.kind());
-            (self.session.log()).published(is_video && packet.track == 0, track, limit_ms);
-            if is_video != self.has_audio && packet.track == 0 {
-                self.session
-                    .log()
-                    .played(packet.timestamp.unsigned_abs(), limit_ms);
-            }
+            let (kind, timestamp) = (packet.codec.kind(), packet.timestamp.unsigned_abs());
+            (self.session.log()).published(kind, packet.track == 0, timestamp, self.source);
         }
         let written = self.write_allowed(packet);
         written.inspect_err(|_| self.session.log().set_end("media"))

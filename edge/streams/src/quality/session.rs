@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_media::Kind;
+use longspan_media::{Kind, VideoSource};
 use longspan_proto::ids::{RoomName, Stream};
 use longspan_telemetry::{Body, Feed, Row, STALL_MS, STILL_STALL_MS, Session, Stalls};
 use parking_lot::Mutex;
@@ -47,6 +47,7 @@ struct State {
     stalls: Stalls,
     /// Those of a publisher's single tracks, by [`Kind`].
     track_stalls: [Stalls; 2],
+    has_audio: bool,
     /// When a viewer's last stall began.
     stalled_since_ms: Option<u64>,
     rendition: String,
@@ -118,19 +119,31 @@ impl SessionLog {
         counts.received_bytes += received as u64;
     }
 
-    /// A publisher has sent a frame. The next one is due within `limit_ms`. `track`: its track is expected to continue, too.
-    pub(crate) fn published(&self, is_video: bool, track: Option<Kind>, limit_ms: u64) {
+    /// A publisher has sent a frame with this timestamp in µs. `is_main`: it belongs to the first track of its kind.
+    pub(crate) fn published(&self, kind: Kind, is_main: bool, timestamp: u64, source: VideoSource) {
         let (mut state, now_ms) = (self.state.lock(), now_ms());
-        state.counts.frames = state.counts.frames.saturating_add(is_video.into());
-        state.stalls.wait(now_ms, limit_ms);
-        if let Some(kind) = track {
+        let is_video = kind == Kind::Video;
+        state.has_audio |= !is_video;
+        state.counts.frames = state
+            .counts
+            .frames
+            .saturating_add((is_video && is_main).into());
+        let limit_ms = if state.has_audio {
+            STALL_MS
+        } else {
+            STILL_STALL_MS
+        };
+        let may_stand_still = is_video && source == VideoSource::Screen;
+        if state.has_audio || !may_stand_still {
+            state.stalls.wait(now_ms, limit_ms);
+        }
+        if !may_stand_still {
             state.track_stalls[kind as usize].wait(now_ms, STILL_STALL_MS);
         }
-    }
-
-    /// That frame has this timestamp in µs, and belongs to the track that sets the pace.
-    pub(crate) fn played(&self, timestamp: u64, limit_ms: u64) {
-        (self.state.lock().stalls).play(now_ms(), timestamp / 1_000, limit_ms);
+        // Audio sets the pace, if there is any.
+        if is_main && is_video != state.has_audio {
+            state.stalls.play(now_ms, timestamp / 1_000, limit_ms);
+        }
     }
 
     /// Sets how far a viewer has fallen behind.
@@ -269,6 +282,32 @@ fn shown(address: IpAddr, is_full: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_screen_without_audio_may_send_nothing() {
+        for (source, first, stalls) in [
+            (VideoSource::Screen, Kind::Video, 0),
+            (VideoSource::Screen, Kind::Audio, 1),
+            (VideoSource::Camera, Kind::Video, 1),
+        ] {
+            let subject = Subject {
+                room: RoomName {
+                    tenant: "default".parse().unwrap(),
+                    room: "math".parse().unwrap(),
+                },
+                stream: None,
+                member: "lee".into(),
+                protocol: "whip",
+                is_publisher: true,
+                address: None,
+            };
+            let log = SessionLog::new(1, subject);
+            log.published(first, true, 0, source);
+            log.published(Kind::Video, true, 0, source);
+            let later_ms = now_ms() + 20_000;
+            assert_eq!(log.state.lock().stalls.take(later_ms).0, stalls);
+        }
+    }
 
     #[test]
     fn addresses_are_truncated_unless_configured() {
