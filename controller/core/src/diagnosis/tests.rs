@@ -1,6 +1,7 @@
 //! What the simulation (`lab/sim/src/diagnosis.rs`) does not inject.
 
 use longspan_api::{Cause, Diagnosis, LaneKind, Level};
+use longspan_proto::ids::NodeId;
 use longspan_telemetry::{Body, Failover, Feed, Link, Lost, Node, Player, Row, Session, Traffic};
 
 use super::{diagnose, link_history::Points};
@@ -16,6 +17,10 @@ fn lesson(member: Option<&str>, change: impl Fn(&str, &mut Body)) -> Diagnosis {
 
 /// `change` edits each record, by its end and its node.
 fn lesson_with(member: Option<&str>, change: impl Fn(u64, &str, &mut Body)) -> Diagnosis {
+    diagnose(&records(change), 0..30_000, member)
+}
+
+fn records(change: impl Fn(u64, &str, &mut Body)) -> Vec<(NodeId, Row)> {
     let session = |member: &str| Session {
         member: member.into(),
         stream: "camera".into(),
@@ -75,7 +80,25 @@ fn lesson_with(member: Option<&str>, change: impl Fn(u64, &str, &mut Body)) -> D
             records.push((node.parse().unwrap(), record));
         }
     }
-    diagnose(&records, 0..30_000, member)
+    records
+}
+
+#[test]
+fn a_viewer_is_not_interrupted_before_it_came_or_after_it_left() {
+    let mut records = records(|_, _, body| {
+        if let Body::Publisher(session) = body {
+            session.stalled_ms = 10_000;
+        }
+    });
+    for (_, row) in &mut records {
+        match (&row.body, row.at_ms) {
+            (Some(Body::Session(_)), 10_000) => row.span_ms = 2_000,
+            (Some(Body::Session(_)), 30_000) => (row.at_ms, row.span_ms) = (23_000, 3_000),
+            _ => {}
+        }
+    }
+    let anna = &diagnose(&records, 0..30_000, Some("anna")).members[0];
+    assert_eq!((anna.watched_ms, anna.interrupted_ms), (15_000, 15_000));
 }
 
 #[test]

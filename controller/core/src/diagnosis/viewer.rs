@@ -60,7 +60,7 @@ impl<'a> Viewer<'a> {
                         .into_iter()
                         .flatten()
                         .filter(was_there)
-                        .cloned(),
+                        .map(|finding| while_watching(finding, &sessions)),
                 );
             }
             let connections: Vec<_> = sessions
@@ -104,6 +104,19 @@ impl<'a> Viewer<'a> {
             feeds,
         }
     }
+}
+
+/// Limits a finding of the path to the time for which a viewer was there, if it came or left during its span.
+fn while_watching(finding: &Finding, sessions: &[&Seen<Session>]) -> Finding {
+    let spans = || sessions.iter().map(|session| &session.span);
+    let came_ms = spans().map(|span| span.start).min().unwrap_or(0);
+    let left_ms = spans().map(|span| span.end).max().unwrap_or(0);
+    let there = came_ms.max(finding.span.start)..left_ms.min(finding.span.end);
+    let mut own = finding.clone();
+    if there != finding.span {
+        own.lost_ms = own.lost_ms.min(there.end.saturating_sub(there.start));
+    }
+    own
 }
 
 /// By how much a viewer fell behind in one record, in ms. A player that reads at its own pace stays behind after a stall of
