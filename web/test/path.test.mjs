@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { History, FADE_MS, reasonOf } = await load("classroom/path.ts");
+const { History, FADE_MS, drawnHops, reasonOf } = await load("classroom/path.ts");
 
 /** "bj bj sh hk": an edge and its relay in the first region, then a relay in each. */
 const path = (text) => text.split(" ").map((region, i, all) => ({ region, node: `${region}-${i === 0 && region === all[1] ? "edge" : "relay"}-1` }));
@@ -56,4 +56,10 @@ test("a change gets the reason of a switch at that time with a common link, in e
   assert.equal(reasonOf(change, [other, towards]), "hk-sg is down");
   assert.equal(reasonOf(change, [back]), "sg-hk is down");
   assert.equal(reasonOf(change, [at(60_000, "sh", "sg", ["hk", "sg"], ["sg"], "late")]), null);
+});
+
+test("the map connects the regions whose locations are known", () => {
+  const located = new Set(["bj", "sh", "sg"]);
+  assert.deepEqual(drawnHops(path("bj bj sh hk sg"), located), ["bj>sh", "sh>sg"]);
+  assert.deepEqual(drawnHops(path("sh hk sh"), located), []);
 });

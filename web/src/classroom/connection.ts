@@ -69,6 +69,8 @@ export class Connection {
     this.map.show({ regions: [...regions.values()], path, left: this.history.fading(now), joined, down: downLinks(this.topology) });
     this.drawNodes();
     const oneWay = pathDelay(this.topology, path);
+    // Only operators get the round trips of links.
+    el("path-delay").parentElement!.hidden = !this.topology;
     el("path-delay").textContent = oneWay === null ? "–" : `${Math.round(oneWay)} ms`;
     const cities = regionsOf(path).map((region) => city(this.edges.cityOf(region))).join(" → ");
     const delay = this.endToEndMs ?? oneWay;

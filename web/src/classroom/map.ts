@@ -1,7 +1,7 @@
 // The map: land, regions, the stream's path, links that it left recently, and links that are down.
 // One unit is one degree.
 
-import { regionsOf, type Hop, type FormerLink } from "./path";
+import { drawnHops, regionsOf, type Hop, type FormerLink } from "./path";
 
 declare const LAND_PATH: string;
 const NS = "http://www.w3.org/2000/svg";
@@ -49,10 +49,7 @@ export class WorldMap {
     for (const hop of down) line(hop, { class: "down" });
     // The negative delay continues a fade that was running when the map was drawn again.
     for (const { hop, since } of left) line(hop, { class: "left", style: `animation-delay: ${since - Date.now()}ms` });
-    on.slice(1).forEach((region, i) => {
-      const hop = `${on[i]}>${region}`;
-      line(hop, { class: joined.includes(hop) ? "hop new" : "hop" });
-    });
+    for (const hop of drawnHops(path, this.regions)) line(hop, { class: joined.includes(hop) ? "hop new" : "hop" });
     for (const region of this.regions.values()) {
       const lit = on.includes(region.name);
       parts.push(make("circle", {

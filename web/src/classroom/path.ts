@@ -27,6 +27,9 @@ export function hopsOf(path: Hop[]): string[] {
   return regions.slice(1).map((region, i) => `${regions[i]}>${region}`);
 }
 
+/** The links of a path that a map can draw. They bypass regions without a known location: users only learn those of edges. */
+export const drawnHops = (path: Hop[], located: { has(region: string): boolean }) => hopsOf(path.filter(({ region }) => located.has(region)));
+
 /** A link, as `FROM>TO`, that is no longer used, and since when. */
 export interface FormerLink { hop: string; since: number }
 
