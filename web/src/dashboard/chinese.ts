@@ -10,7 +10,8 @@ export const chinese: Record<Key, string> = {
   cannotChange: "此令牌为只读令牌，更改需要 operator 或 admin 角色。",
   noAnswer: "控制器自 {0} 起无响应：{1}。正在进行的流不受影响。", leader: "打开主控制器的运维面板",
   loading: "正在加载…", summary: "{0} 个节点，{1} 条链路，{2} 个房间",
-  playback: "{0}：{1} 的播放无卡顿，{2} 在 1 秒内开始（共 {3} 次）",
+  playback: "最近 24 小时的播放", playbackShares: "{0} 无卡顿，{1} 在 1 秒内开始",
+  views: "播放次数", noStall: "无卡顿", fastStart: "1 秒内开始",
 
   costs: "费用", network: "网络", pricePerGb: "每 GB 价格", committed: "保底带宽", traffic: "流量", spent: "已支出",
   projected: "全月预计", budget: "预算", "budget.share": "{0}（共 {1}）", "budget.ok": "正常", "budget.at_risk": "可能不足以用到月底",

@@ -8,7 +8,8 @@ export const english = {
   cannotChange: "This token is read-only. Changes require the role operator or admin.",
   noAnswer: "No response from the controller since {0}: {1}. Active streams are not affected.", leader: "Open the leader's dashboard",
   loading: "Loading…", summary: "Nodes: {0}, links: {1}, rooms: {2}",
-  playback: "{0}: {1} of views without a stall, {2} started within 1 s (views: {3})",
+  playback: "Playback in the last 24 hours", playbackShares: "{0} without a stall, {1} started within 1 s",
+  views: "Views", noStall: "No stall", fastStart: "Start ≤ 1 s",
 
   costs: "Costs", network: "Network", pricePerGb: "Price per GB", committed: "Committed rate", traffic: "Traffic", spent: "Spent",
   projected: "Projected", budget: "Budget", "budget.share": "{0} of {1}", "budget.ok": "OK", "budget.at_risk": "May not last the month",

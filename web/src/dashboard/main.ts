@@ -14,11 +14,11 @@ import { HistoryPanel, isHistory } from "./history-panel";
 import { LinkChart } from "./link-chart";
 import { isLive, list, type ListName } from "./lists";
 import { WorldMap } from "./map";
-import { playback, type Playback } from "./playback";
+import { playback, playbackRows } from "./playback";
 import { problems } from "./problems";
 import { forLink, forNode, forOverrides, overridesOf, type Request } from "./requests";
 import { clock, percent, preferred, setLanguage, t, type Key, type Language } from "./text";
-import { choose, mark, type View } from "./view";
+import { choose, mark, table, type View } from "./view";
 
 const REFRESH_MS = 2_000;
 /** A trace asks all edges of the room. */
@@ -61,11 +61,11 @@ function start(): void {
   const language = el<HTMLSelectElement>("language");
 
   function drawPlayback(): void {
-    const text = ({ name, views, smooth, fast }: Playback) => t("playback", name, percent(smooth), percent(fast), views);
-    const all = playback(view.nodes, () => t("lastDay")).map(text);
-    el("playback").hidden = all.length === 0;
-    el("playback-all").textContent = all.join();
-    update(el("playback-parts"), playback(view.nodes, (region, transport) => `${region}, ${transport}`).map((it) => h("li", {}, text(it))));
+    const [all] = playback(view.nodes, () => "");
+    el("playback").hidden = !all;
+    if (!all) return;
+    el("playback-all").textContent = t("playbackShares", percent(all.smooth), percent(all.fast));
+    update(el("playback-parts"), [table(["region", "transport", "views", "noStall", "fastStart"], playbackRows(view.nodes), "compact")]);
   }
 
   function draw(): void {
