@@ -148,7 +148,8 @@ fn a_cached_group_of_audio_may_follow_the_next_one() {
 
 #[test]
 fn playlists_keep_the_rules_and_agree_between_edges() {
-    for (source, joins_at) in sources(AudioCodec::Aac).zip((1..6).cycle()) {
+    for source in sources(AudioCodec::Aac) {
+        let joins_at = 1 + source.seed % 5;
         let (sent, mut playback) = (publish(source), Playback::default());
         let first = watch(&sent, 0);
         for (_, segment) in first.values() {

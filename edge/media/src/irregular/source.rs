@@ -23,6 +23,7 @@ const AAC_CONFIG: &[u8] = &[0x11, 0x90];
 
 /// A publisher: a browser if its audio is Opus, and otherwise an RTMP encoder.
 pub struct Source {
+    pub seed: u64,
     pub video: VideoSource,
     pub audio: AudioCodec,
     /// With the times at which they reach the edge.
@@ -42,6 +43,7 @@ impl Source {
     /// One that has sent no frame yet.
     pub fn empty(video: VideoSource, audio: AudioCodec) -> Source {
         let mut source = Source {
+            seed: 0,
             video,
             audio,
             packets: Vec::new(),
@@ -63,6 +65,7 @@ impl Source {
             random.pick([VideoSource::Camera, VideoSource::Screen]),
             audio,
         );
+        source.seed = seed;
         let audio_frame = match audio {
             AudioCodec::Opus => 20_000,
             AudioCodec::Aac => 21_333,
