@@ -5,10 +5,8 @@ import { type Cancel, every } from "../timers.js";
 import { iceServersOf, relayIfBlocked, rtcConfiguration, withEarlyNomination } from "./ice.js";
 import { JitterBuffer } from "./jitter-buffer.js";
 import { edgeOf, end, offer, restart, update, withAudioNack, withFragment, withStereo, type Refusal, type Session, type StreamsResponse } from "./signalling.js";
+import { CHECK_MS, Silence } from "./silence.js";
 
-/** How often received bytes are read, and after how long without any the session is silent. Backbones reroute within 300 ms. */
-const CHECK_MS = 200;
-const SILENCE_MS = 600;
 /** Time limit for the answer to an offer. */
 const ANSWER_MS = 10_000;
 
@@ -51,9 +49,7 @@ export class Peer {
   /** The last answer, as the edge sent it. */
   private answer: string | null = null;
   private token: string | undefined;
-  private bytes = 0;
-  /** How often in a row nothing came. Counted, because a suspended device makes no checks. */
-  private silentChecks = 0;
+  private readonly silence = new Silence(rtt);
   private isFlowing = false;
   /** The sum of the round trips that ICE has measured, in s. It changes with each new one. */
   private roundTrips = 0;
@@ -199,25 +195,22 @@ export class Peer {
 
   private async check(): Promise<void> {
     if (this.connection.connectionState === "new" || this.connection.connectionState === "connecting") return;
-    let bytes = 0;
+    const received = { continuous: 0, video: 0 };
     let pair: RTCIceCandidatePairStats | undefined;
     const counted = this.isPublishing() ? "candidate-pair" : "inbound-rtp";
     this.stats = await this.connection.getStats();
     for (const report of this.stats.values()) {
-      if (report.type === counted) bytes += report.bytesReceived ?? 0;
+      if (report.type === counted) received[report.kind === "video" ? "video" : "continuous"] += report.bytesReceived ?? 0;
       if (report.type === "candidate-pair" && report.nominated && report.state === "succeeded") pair = report;
     }
     if (this.stop.signal.aborted) return;
     this.adjustBuffer(this.stats);
     if (pair?.currentRoundTripTime && pair.totalRoundTripTime !== this.roundTrips) rtt.sample(pair.currentRoundTripTime * 1_000);
     this.roundTrips = pair?.totalRoundTripTime ?? 0;
-    // Less after an ICE restart, which begins with new pairs.
-    const hasMore = bytes !== this.bytes;
-    this.bytes = bytes;
-    this.silentChecks = hasMore ? 0 : this.silentChecks + 1;
-    if (hasMore && !this.isFlowing) {
+    const state = this.silence.check(received);
+    if (state === "flowing" && !this.isFlowing) {
       this.isFlowing = true;
       this.events.flowing();
-    } else if (this.silentChecks * CHECK_MS >= rtt.limit(SILENCE_MS, 1)) this.wasSilent();
+    } else if (state === "silent") this.wasSilent();
   }
 }
