@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { LEAVING_MS, Leavers, MAX_TILES, programmesOf, tilesOf, tileWidth } = await load("classroom/stage-plan.ts");
+const { codecLimits, LEAVING_MS, Leavers, MAX_TILES, programmesOf, tilesOf, tileWidth } = await load("classroom/stage-plan.ts");
 
 const on = (...members) => members.map((member) => ({ member, stage: { audio: true, video: true, name: member.toUpperCase() } }));
-const plan = (more) => tilesOf({ streams: [], notForWebrtc: [], group: 0, stage: [], programme: null, me: ["me"], isPublishing: false, audience: "mp4", isMultiplexed: false, isHere: () => true, nameOf: (it) => it, ...more });
+const plan = (more) => tilesOf({ streams: [], notForWebrtc: [], onlyForWebrtc: [], group: 0, stage: [], programme: null, me: ["me"], isPublishing: false, audience: "mp4", isMultiplexed: false, isHere: () => true, nameOf: (it) => it, ...more });
 const streams = (tiles) => tiles.map(({ stream }) => stream);
 
 test("one programme at a time, then who is on stage, in the order they came", () => {
@@ -75,4 +75,15 @@ test("a screen and a programme displace none of twelve speakers", () => {
   const members = Array.from({ length: MAX_TILES }, (_, i) => `m${i}`);
   const all = ["m0-screen", "lesson", ...members];
   assert.deepEqual(streams(plan({ streams: all, stage: on(...members) })), all);
+});
+
+test("VP8 that is not transcoded is watched over WebRTC, unless the link chooses", () => {
+  const stream = (stream, codec, more) => ({ stream, tracks: [{ kind: "video", codec }, { kind: "audio", codec: "opus" }], ...more });
+  const published = [stream("anna", "vp08.00.10.08"), stream("ben", "vp08.00.10.08", { renditions: [{ name: "h264" }] }), stream("cai", "avc1.42e01f"), stream("dan", "hvc1")];
+  const best = (audience, via) => plan({ streams: streams(published), stage: on(...streams(published)), audience, ...codecLimits(published, via) }).map(({ transports }) => transports[0]);
+  for (const audience of ["mp4", "hls"]) {
+    assert.deepEqual(best(audience, null), ["webrtc", audience, audience, audience]);
+    assert.deepEqual(best(audience, audience), Array(4).fill(audience));
+  }
+  assert.deepEqual(best("webrtc", null), ["webrtc", "webrtc", "webrtc", "mp4"]);
 });

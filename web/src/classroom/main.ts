@@ -25,7 +25,7 @@ import { Recordings } from "./recordings";
 import { Replays } from "./replays";
 import { mediaOf, recordedStreams } from "./roster";
 import { Stage, type StageTile } from "./stage";
-import { Leavers, programmesOf, type Tile, tilesOf } from "./stage-plan";
+import { codecLimits, Leavers, programmesOf, type Tile, tilesOf } from "./stage-plan";
 import { Studio } from "./studio";
 import { city, t, translate } from "./text";
 
@@ -241,11 +241,8 @@ function show(): void {
   // The edge's own members are known sooner, and may show that the class is large.
   const members = known && known.members >= LARGE_CLASS ? known.members : count;
   audience = audienceTransport({ via, members, isTeacher: lesson.isTeacher, cdn, hasP2p: stage.hasP2p, prefersWebrtc }, audience);
-  const needsMp4 = ({ kind, codec, b_frames }: api.TrackInfo) => kind === "video" && (b_frames || !/^(avc1|vp08)/.test(codec));
-  const isTranscoded = ({ renditions }: api.StreamInfo) => renditions?.some(({ name }) => name === "h264");
-  const notForWebrtc = known?.streams.filter((it) => it.tracks.some(needsMp4) && !isTranscoded(it)).map(({ stream }) => stream) ?? [];
   const tiles = tilesOf({
-    streams, notForWebrtc, group, stage: speakers, programme: ui.stream.value || null, isHere, me: replay ? [] : lesson.names, nameOf: (member) => lesson.nameOf(member),
+    streams, ...codecLimits(known?.streams ?? [], via), group, stage: speakers, programme: ui.stream.value || null, isHere, me: replay ? [] : lesson.names, nameOf: (member) => lesson.nameOf(member),
     isPublishing: studio.isLive, audience, isMultiplexed: order.every((url) => url.startsWith("https:")),
   });
   document.title = ui.room.value ? `${ui.room.value} · Longspan` : "Longspan";

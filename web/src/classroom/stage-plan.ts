@@ -2,6 +2,7 @@
 
 import type { Transport } from "../../client/src/index";
 import { screenOf, streamOf, type Stage } from "../../client/src/classroom";
+import type { StreamInfo, TrackInfo } from "./api";
 import { isOfGroup, screenIn, streamIn } from "./breakout";
 
 /** The most speakers at once. Screens and the programme come on top, up to the same number. */
@@ -31,6 +32,8 @@ export interface Situation {
   streams: readonly string[];
   /** Those whose video WebRTC cannot play. An edge does not refuse viewers who come before it knows that. */
   notForWebrtc: readonly string[];
+  /** Those that the audience too watches over WebRTC, because their video is black in MP4 and HLS. */
+  onlyForWebrtc: readonly string[];
   /** The number of the breakout room that this page is in; 0: the main room. */
   group: number;
   /** Members on stage, the first one first; in a breakout room, those who publish there. */
@@ -50,7 +53,7 @@ export interface Situation {
   nameOf(member: string): string;
 }
 
-export function tilesOf({ streams, notForWebrtc, group, stage, programme, isHere, me, isPublishing, audience, isMultiplexed, nameOf }: Situation): Tile[] {
+export function tilesOf({ streams, notForWebrtc, onlyForWebrtc, group, stage, programme, isHere, me, isPublishing, audience, isMultiplexed, nameOf }: Situation): Tile[] {
   const programmes = group > 0 ? [] : programmesOf(streams, stage);
   const shown = programmes.find((stream) => stream === programme) ?? programmes[0];
   const tiles: Omit<Tile, "transports" | "isDelayed">[] = [];
@@ -68,10 +71,21 @@ export function tilesOf({ streams, notForWebrtc, group, stage, programme, isHere
   // Who is called hears the question in time, before the camera is on.
   const best = isPublishing || group > 0 || stage.some(({ member }) => me.includes(member)) ? "webrtc" : audience;
   return tiles.slice(0, limit).map((tile, i) => {
-    const transports = transportsOf(i, best, isMultiplexed);
+    const transports = transportsOf(i, onlyForWebrtc.includes(tile.stream) ? "webrtc" : best, isMultiplexed);
     const isDelayed = transports[0] === "webrtc" && notForWebrtc.includes(tile.stream);
     return { ...tile, isDelayed, transports: isDelayed ? ["mp4", "hls"] : transports };
   });
+}
+
+/** The streams whose codec decides the transport, because no edge transcodes them. `via`: the link's parameter. */
+export function codecLimits(streams: readonly StreamInfo[], via: string | null): Pick<Situation, "notForWebrtc" | "onlyForWebrtc"> {
+  const untranscoded = streams.filter(({ renditions }) => !renditions?.some(({ name }) => name === "h264"));
+  const withVideo = (matches: (track: TrackInfo) => boolean) => (
+    untranscoded.filter(({ tracks }) => tracks.some((track) => track.kind === "video" && matches(track))).map(({ stream }) => stream));
+  return {
+    notForWebrtc: withVideo(({ codec, b_frames }) => b_frames || !/^(avc1|vp08)/.test(codec)),
+    onlyForWebrtc: via === "mp4" || via === "hls" ? [] : withVideo(({ codec }) => codec.startsWith("vp08")),
+  };
 }
 
 /** Streams that belong to nobody on stage: one of them is shown at a time. */
