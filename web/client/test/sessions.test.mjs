@@ -303,3 +303,28 @@ test("WebRTC seems blocked from soon after an answer until ICE reaches an edge",
     assert.deepEqual([seemsBlocked(limit - 1, "timer"), seemsBlocked(limit, "timer"), seemsBlocked(limit + 1, "reached")], [false, true, false]);
   }
 });
+
+test("WebRTC seems blocked in mid-play while edges answer and ICE reaches none", () => {
+  for (const urls of [[A], [A, B, C]]) {
+    const fixture = new Fixture().tell({ on: "edges", urls }).run(10_000);
+    for (const edge of urls) fixture.edges[edge] = "deaf";
+    fixture.tell({ on: "silent", session: fixture.used });
+    assert.equal(fixture.run(2 * RECOVER_MS + REACH_MS).core.seemsBlocked, false);
+    assert.equal(fixture.run(200).core.seemsBlocked, true);
+    assert.equal(fixture.tell({ on: "flowing", session: fixture.used }).core.seemsBlocked, false);
+  }
+});
+
+test("neither a link that fades nor a publisher who pauses seems blocked", () => {
+  for (const [state, restarts] of [["frozen", null], ["gone", false], ["silent", true]]) {
+    const fixture = Object.assign(start(), { restarts, edges: { [A]: state, [B]: state, [C]: state } });
+    const neverBlocked = () => { for (let i = 0; i < 70; i++) assert.equal(fixture.run(100).core.seemsBlocked, false, state); };
+    fixture.tell({ on: "silent", session: fixture.used });
+    neverBlocked();
+    // HTTP may return before the media does.
+    for (const session of [...fixture.sessions.keys()]) if (session !== fixture.used) fixture.tell({ on: "answered", session });
+    assert.equal(fixture.run(RECOVER_MS).core.seemsBlocked, false);
+    fixture.tell({ on: "flowing", session: fixture.used });
+    neverBlocked();
+  }
+});

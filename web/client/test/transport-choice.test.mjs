@@ -90,3 +90,14 @@ test("the next one starts at once beside one that seems blocked, and yields the 
     assert.deepEqual([choice.running, choice.due()], [plays ? ["webrtc", "mp4"] : ["webrtc"], 800 + PATIENCE_MS]);
   }
 });
+
+test("the next one starts beside one that is blocked in mid-play, until that plays again", () => {
+  const choice = new TransportChoice();
+  choice.want(0, ALL);
+  choice.show(500, "webrtc");
+  choice.blocked(9_000, "webrtc", true);
+  assert.deepEqual(choice.running, ["webrtc", "mp4"]);
+  choice.show(9_100, "mp4");
+  choice.show(12_000, "webrtc");
+  assert.deepEqual(choice.running, ["webrtc"]);
+});

@@ -19,7 +19,10 @@ import type { Refusal } from "./signalling.js";
 
 /** An attempt that is not connected by then is given up. ICE tries UDP first, then TCP. */
 export const CONNECT_MS = 6_000;
-/** After an answer, ICE gets this long before WebRTC seems blocked, and twice the time that the answer took: ICE-TCP needs two round trips. */
+/**
+ * After an answer, ICE gets this long before WebRTC seems blocked, and twice the time that the offer and its answer took: ICE-TCP
+ * needs two round trips, and a device that creates an offer slowly also applies the answer slowly.
+ */
 export const REACH_MS = 300;
 /** The pause before the next edge is tried beside one that is not connected yet (compare RFC 8305 §5). */
 export const STAGGER_MS = 1_500;
@@ -173,7 +176,10 @@ export class Sessions {
   /** The edge is alive, so the next one waits until this one has had time to connect. */
   private answered(now: number, session: Session): void {
     session.answer = ++this.answers;
-    if (this.phase === "connecting" && !this.hasReached) this.reachBy = Math.min(this.reachBy, now + REACH_MS + 2 * (now - session.since));
+    const reachBy = now + REACH_MS + 2 * (now - session.since);
+    if (this.phase === "connecting" && !this.hasReached) this.reachBy = Math.min(this.reachBy, reachBy);
+    // A link that fades passes no answer either. When it returns, the silent session gets time to recover.
+    if (this.phase === "reconnecting") this.reachBy = Math.min(this.reachBy, reachBy + this.recoverMs);
     this.nextAttempt = Math.max(this.nextAttempt, now + this.rtt.limit(STAGGER_MS, HANDSHAKE_ROUND_TRIPS));
   }
 
@@ -294,6 +300,7 @@ export class Sessions {
       this.selector.select(current.edge);
     } else if (now >= this.nextAttempt && this.sessions.size < MAX_SESSIONS) this.open(now, current);
     const phase = current?.state === "flowing" || current?.state === "connected" ? "open" : this.phase === "connecting" ? "connecting" : "reconnecting";
+    if (phase === "open") this.reachBy = Infinity;
     if (isNew || phase !== this.phase) this.tell(phase);
   }
 
@@ -312,7 +319,6 @@ export class Sessions {
     const [id, { edge }] = better;
     this.current = id;
     this.currentSince = now;
-    this.reachBy = Infinity;
     this.isMoving = this.isOutdated = false;
     this.error = null;
     this.nextAttempt = -Infinity;

@@ -57,16 +57,17 @@ export class TransportChoice {
   /** One that seems blocked takes no bandwidth, so the next one starts at once. If it gets through after all, those that show nothing yet stop. */
   blocked(now: number, transport: Transport, seemsBlocked: boolean): void {
     if (!this.since.has(transport)) return;
-    this.since.set(transport, seemsBlocked ? -Infinity : now);
+    if (seemsBlocked) return this.hide(now, transport);
+    this.since.set(transport, now);
     const worse = this.wanted.slice(this.wanted.indexOf(transport) + 1);
-    if (!seemsBlocked) for (const other of worse) if (other !== this.shown) this.since.delete(other);
+    for (const other of worse) if (other !== this.shown) this.since.delete(other);
     this.decide(now);
   }
 
   /** It cannot play the stream, or nothing gets through. `forGood`: asking again is useless. */
-  fail(now: number, transport: Transport, forGood: boolean): void {
+  fail(now: number, transport: Transport, forGood: boolean, retryMs = RETRY_MS): void {
     this.since.delete(transport);
-    this.failed.set(transport, forGood ? Infinity : now + RETRY_MS);
+    this.failed.set(transport, forGood ? Infinity : now + retryMs);
     if (this.shown === transport) this.shown = null;
     this.decide(now);
   }

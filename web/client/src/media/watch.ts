@@ -22,6 +22,7 @@ import type { SharedSession } from "./shared-session.js";
 import { refusal } from "./signalling.js";
 import { LiveSource, playsInMp4 } from "./timeline.js";
 import { TransportChoice, type Transport } from "./transport-choice.js";
+import { BLOCKED_RETRY_MS, VideoBlock } from "./video-block.js";
 
 export type { Quality } from "./quality.js";
 export type { Problem } from "./screen.js";
@@ -92,7 +93,7 @@ const HEIGHT_STEP = 90;
 const MIN_SCALE = 0.85;
 
 /** What brings the stream here. */
-interface Source { use(urls: readonly string[]): void; close(): void; changed?(isSpeaking: boolean): void; stats?(): RTCStatsReport | null | undefined }
+interface Source { use(urls: readonly string[]): void; close(): void; changed?(isSpeaking: boolean): void; sample?(): void; stats?(): RTCStatsReport | null | undefined }
 interface Run { source: Source; screen: Screen; layer: HTMLElement }
 
 export class Viewer extends Emitter<WatchEvent> {
@@ -292,6 +293,7 @@ export class Viewer extends Emitter<WatchEvent> {
   }
 
   private sample(): void {
+    this.runs.get("webrtc")?.source.sample?.();
     // Nothing has played yet.
     if (this.layers === 0) return;
     const run = this.transport === null ? undefined : this.runs.get(this.transport);
@@ -338,7 +340,7 @@ export class Viewer extends Emitter<WatchEvent> {
   }
 
   /** A transport shows nothing any more: it goes on trying (`hide`), is tried again later, or never. */
-  private lose(transport: Transport, error: LongspanError, then: "hide" | "later" | "never"): void {
+  private lose(transport: Transport, error: LongspanError, then: "hide" | "later" | "never", retryMs?: number): void {
     this.errors.delete(transport);
     this.errors.set(transport, error);
     if (this.transport === transport) [this.transport, this.phase] = [null, "connecting"];
@@ -346,7 +348,7 @@ export class Viewer extends Emitter<WatchEvent> {
     queueMicrotask(() => {
       if (this.listening.signal.aborted) return;
       const now = performance.now();
-      this.decide(() => then === "hide" ? this.choice.hide(now, transport) : this.choice.fail(now, transport, then === "never"));
+      this.decide(() => then === "hide" ? this.choice.hide(now, transport) : this.choice.fail(now, transport, then === "never", retryMs));
       this.status();
       if (this.runs.size === 0) this.report(refused(error));
       else if (this.transport === null && error.code === TRANSCODE_LIMIT) this.report(refused(error));
@@ -402,12 +404,33 @@ export class Viewer extends Emitter<WatchEvent> {
   private webrtc(screen: Screen): Source {
     const { room, stream, token, session, content } = this.options;
     let current: Link | undefined;
+    let videoBlock: VideoBlock | undefined;
+    // The screen reports only a link's first frame, so one that was blocked in mid-play is shown again from here.
+    let isInterrupted = false;
+    const blocked = (seemsBlocked: boolean) => {
+      isInterrupted ||= seemsBlocked && this.transport === "webrtc";
+      queueMicrotask(() => this.decide(() => this.choice.blocked(performance.now(), "webrtc", seemsBlocked)));
+    };
+    const resume = () => {
+      if (isInterrupted) queueMicrotask(() => { if (this.runs.get("webrtc")?.screen === screen) this.shown("webrtc"); });
+      isInterrupted = false;
+    };
+    const sample = () => {
+      if (!videoBlock || !current?.stats) return;
+      const wasBlocked = videoBlock.isBlocked;
+      videoBlock.sample(current.stats, this.starved.has("webrtc"));
+      if (videoBlock.isBlocked && this.isReplaced("webrtc")) this.lose("webrtc", new LongspanError("video_blocked", "the network drops WebRTC video packets"), "later", BLOCKED_RETRY_MS);
+      else if (videoBlock.isBlocked) blocked(true);
+      else if (wasBlocked) resume();
+    };
     const options: StreamOptions = {
       protocol: "whep", room, stream, token,
       view: () => ({ screen: content === "screen", height: this.height() }),
       prepare: (sections) => { for (const kind of !this.lacksCodec && !this.isAudioOnly ? ["audio", "video"] : ["audio"]) sections.addTransceiver(kind, { direction: "recvonly" }); },
       use: (link, why) => {
         current = link;
+        videoBlock = new VideoBlock(link.received.getVideoTracks()[0]?.id);
+        isInterrupted = false;
         screen.show((video) => new StreamPlayback(video, link.received, () => link.close(), () => link.stats));
         if (link.edge) this.moved("webrtc", link.edge, why);
       },
@@ -415,10 +438,11 @@ export class Viewer extends Emitter<WatchEvent> {
         this.choice.restart(performance.now(), "webrtc", isPaused);
         this.starve("webrtc", isPaused);
       },
-      blocked: (seemsBlocked) => queueMicrotask(() => this.decide(() => this.choice.blocked(performance.now(), "webrtc", seemsBlocked))),
+      blocked,
       // The screen closes it when the next picture is there.
       retire: () => {},
       tell: (phase, _, error) => {
+        if (phase === "open") resume();
         if (!error) return;
         if (error.code === "unsupported_codec" && !this.lacksCodec && !playsH264()) {
           this.lacksCodec = true;
@@ -430,7 +454,7 @@ export class Viewer extends Emitter<WatchEvent> {
     };
     const carrier: Carrier = session?.join(options) ?? EdgeSessions.of(options);
     if (this.isSpeaking) carrier.changed?.(true);
-    return { use: (urls) => carrier.use(urls), close: () => carrier.close(), changed: (isSpeaking) => carrier.changed?.(isSpeaking), stats: () => current?.stats };
+    return { use: (urls) => carrier.use(urls), close: () => carrier.close(), changed: (isSpeaking) => carrier.changed?.(isSpeaking), sample, stats: () => current?.stats };
   }
 
   /** The height that the video needs, in device pixels; undefined for an element without a size. */
