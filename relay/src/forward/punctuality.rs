@@ -32,8 +32,9 @@ pub struct Playtime {
 pub struct Punctuality {
     deadline: Duration,
     counted: Playtime,
-    /// A subscription begins with cached frames, which are old by nature. A live one has followed them.
-    is_live: bool,
+    /// A subscription begins with cached frames, which are old by nature. This is the group of its first live one.
+    /// Earlier groups may still be fetched after it.
+    live_from: Option<u64>,
     /// The timestamps of each group's start, and up to which it is counted.
     groups: BTreeMap<u64, [u64; 2]>,
     last_frame: Option<Time>,
@@ -47,7 +48,7 @@ impl Punctuality {
         Punctuality {
             deadline,
             counted: Playtime::default(),
-            is_live: false,
+            live_from: None,
             groups: BTreeMap::new(),
             last_frame: None,
             missing: None,
@@ -64,18 +65,18 @@ impl Punctuality {
                 age_us,
                 ..
             } => {
-                self.is_live |= !frame.flags.replay;
+                self.live_from = self.live_from.or((!frame.flags.replay).then_some(*group));
                 self.last_frame = Some(now);
                 let played = self.advance(*group, frame.timestamp).min(LONGEST_FRAME);
                 match Duration::from_micros(*age_us) <= self.deadline {
-                    _ if !self.is_live => {}
+                    _ if !self.is_live(*group) => {}
                     true => self.counted.on_time += played,
                     false => self.counted.late += played,
                 }
             }
             LocalEvent::GroupDropped { group, .. } => {
                 match self.groups.range(group.saturating_add(1)..).next() {
-                    Some((_, &[next, _])) if self.is_live => {
+                    Some((_, &[next, _])) if self.is_live(*group) => {
                         let rest = self.advance(*group, next);
                         self.counted.lost += rest.min(LONGEST_GROUP);
                     }
@@ -84,7 +85,7 @@ impl Punctuality {
                 }
             }
             LocalEvent::End { reason, .. } => {
-                self.is_live = false;
+                self.live_from = None;
                 match reason {
                     EndReason::Finished | EndReason::Superseded | EndReason::NotFound => {
                         self.stop(now)
@@ -106,6 +107,10 @@ impl Punctuality {
     pub fn take(&mut self, now: Time) -> Playtime {
         self.count_missing(now);
         std::mem::take(&mut self.counted)
+    }
+
+    fn is_live(&self, group: u64) -> bool {
+        self.live_from.is_some_and(|first| first <= group)
     }
 
     fn miss(&mut self, now: Time) {
@@ -225,6 +230,15 @@ mod tests {
         viewer.receive(500..700, 400, false);
         viewer.receive(700..1_000, 401, true);
         assert_eq!(viewer.take(2_000), [200, 300, 0]);
+    }
+
+    #[test]
+    fn groups_before_the_first_live_one_do_not_count() {
+        let mut viewer = Viewer::new();
+        viewer.receive(5_000..5_500, 50, false);
+        viewer.receive(2_000..4_500, 3_500, true);
+        viewer.drop_rest(8_000, 4);
+        assert_eq!(viewer.take(8_000), [400, 0, 0]);
     }
 
     #[test]
