@@ -25,6 +25,9 @@ const BLOCK_STEP_MS = 200;
 const MIN_ALIGNMENT = 0.5;
 /** A block that was lost matches other speech by chance, so a delay counts only if this many blocks nearby have it. */
 const MIN_BLOCKS = 6;
+/** Blocks do not align while a jitter buffer grows. So for this long after a heard frame, the delay may grow by this share of the time. */
+const FOLLOW_MS = 600;
+const MAX_STRETCH = 0.5;
 export const MAX_DELAY_MS = 8_000;
 const LISTED_GAP_MS = 120;
 
@@ -83,16 +86,19 @@ export function compare(sent, recorded, fromMs, toMs) {
   const threshold = MIN_SPEECH * amplitude(slice(sent, fromMs, toMs - fromMs));
   const delays = [];
   const gaps = new Map();
-  let [frames, lostSince] = [0, null];
+  let [frames, lostSince, last] = [0, null, null];
   for (let ms = fromMs; ms + FRAME_MS <= toMs; ms += FRAME_MS) {
     const frame = slice(sent, ms, FRAME_MS);
     if (amplitude(frame) < threshold) continue;
     frames += 1;
-    const found = aligned.filter((block) => block.ms <= ms && ms < block.ms + BLOCK_MS).find((block) => {
-      const { correlation, gain } = bestMatch(frame, recorded, (ms + block.delay - SEARCH_MS) * KHZ, (ms + block.delay + SEARCH_MS) * KHZ);
-      return correlation >= MIN_CORRELATION && gain >= MIN_GAIN;
-    });
-    if (found) delays.push(found.delay);
+    const ranges = aligned.filter((block) => block.ms <= ms && ms < block.ms + BLOCK_MS).map(({ delay }) => [delay, delay]);
+    if (last && ms - last.ms <= FOLLOW_MS) ranges.push([last.delay, last.delay + MAX_STRETCH * (ms - last.ms)]);
+    const found = ranges.map(([least, most]) => bestMatch(frame, recorded, (ms + least - SEARCH_MS) * KHZ, (ms + most + SEARCH_MS) * KHZ))
+      .find(({ correlation, gain }) => correlation >= MIN_CORRELATION && gain >= MIN_GAIN);
+    if (found) {
+      last = { ms, delay: Math.round(found.at / KHZ - ms) };
+      delays.push(last.delay);
+    }
     lostSince = found ? null : lostSince ?? ms;
     if (!found) gaps.set(lostSince - fromMs, ms + FRAME_MS - lostSince);
   }
