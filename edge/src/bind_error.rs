@@ -2,8 +2,8 @@
 
 use std::{io, net::SocketAddr};
 
+use longspan_access::{auth, webhook};
 use longspan_relay::node;
-use longspan_streams::{auth, webhook};
 
 /// Why an edge cannot start.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,8 @@ use std::{
 use longspan_media::captions::{Caption, MAX_LANGUAGES, TOPIC, language_of};
 use longspan_messages::{Followed, Follower, Messages, wire::StateEntry};
 use longspan_proto::{ids::RoomName, wire::envelope::Class};
-use longspan_streams::{Streams, rooms::TooMany};
+use longspan_rooms::TooMany;
+use longspan_streams::Streams;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,

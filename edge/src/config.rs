@@ -2,7 +2,9 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use longspan_streams::{auth, steering, transcoding, webhook};
+use longspan_access::{auth, webhook};
+use longspan_rooms::steering;
+use longspan_streams::transcoding;
 use longspan_tls::Certificate;
 
 /// The configuration of an edge.

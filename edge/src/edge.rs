@@ -2,14 +2,15 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use longspan_messages::Messages;
-use longspan_recording::{Recorder, Replays};
-use longspan_relay::node::{self, Node};
-use longspan_streams::{
-    Streams,
+use longspan_access::{
     auth::{self, Auth},
     webhook::{self, Webhook},
 };
+use longspan_messages::Messages;
+use longspan_recording::{Recorder, Replays};
+use longspan_relay::node::{self, Node};
+use longspan_rooms::Rooms;
+use longspan_streams::Streams;
 use longspan_task::essential;
 use longspan_tls::Certificate;
 use longspan_webrtc::{IceServers, turn::Turn};
@@ -54,8 +55,8 @@ impl Handle {
         webhook: Option<webhook::Config>,
     ) -> Result<(), BindError> {
         Auth::new(auth)?;
-        self.0.webhook.change(webhook)?;
-        Ok(self.0.auth.change(auth)?)
+        self.0.rooms.webhook.change(webhook)?;
+        Ok(self.0.rooms.verifier.auth.change(auth)?)
     }
 }
 
@@ -107,13 +108,15 @@ impl Edge {
         let (http_url, rtmp_url) = (node.http_url.clone(), node.rtmp_url.clone());
         let region = node.region.clone();
         let node = Node::bind(node).await?;
-        let streams = Arc::new(Streams::new(
-            node.handle(),
+        let config = longspan_rooms::Config {
             auth,
             webhook,
-            limits.streams,
             steering,
-        ));
+            limit: limits.streams.rooms,
+            linger: limits.streams.linger,
+        };
+        let rooms = Arc::new(Rooms::new(node.handle(), config));
+        let streams = Arc::new(Streams::new(rooms.clone(), limits.streams));
         let http = addresses.https.unwrap_or(addresses.http);
         let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting)?;
         addresses.webrtc = webrtc.as_ref().map(|server| server.address());
@@ -124,7 +127,7 @@ impl Edge {
         let external = external_ice;
         let ice = Arc::new(IceServers { turn, external });
         let livekit = longspan_livekit::Service::new(streams.clone(), webrtc.clone(), ice.clone());
-        let messages = Arc::new(Messages::new(streams.clone(), limits.messages));
+        let messages = Arc::new(Messages::new(rooms.clone(), limits.messages));
         // Before the recorder, which answers for all jobs that are left.
         longspan_rtmp::serve_restreams(&streams);
         let ffmpeg = transcoding.ffmpeg.clone();
@@ -136,6 +139,7 @@ impl Edge {
             replays: Replays::new(streams.node.clone(), recorder),
             swarms: crate::swarms::Swarms::new(streams.node.pools()),
             messages,
+            rooms,
             streams,
             webrtc,
             ice,
@@ -179,6 +183,7 @@ impl Edge {
             ..
         } = self;
         let Shared {
+            rooms,
             streams,
             messages,
             webrtc,
@@ -187,6 +192,7 @@ impl Edge {
         let tasks = &streams.tasks;
         let node_stop = CancellationToken::new();
         let node = tokio::spawn(essential("node", node.run(node_stop.clone())));
+        tasks.spawn(essential("rooms", rooms.clone().run()));
         tasks.spawn(essential("streams", streams.clone().run()));
         tasks.spawn(essential("LiveKit calls", shared.livekit.clone().run()));
         let router = http::router(shared.clone());
@@ -220,13 +226,13 @@ impl Edge {
         }
         tokio::select! {
             () = messages.follow_admission() => {}
-            () = streams.report_load(&shared.http_url, limits.messages.members) => {}
+            () = rooms.report_load(&shared.http_url, limits.messages.members, || streams.load()) => {}
             () = shared.replays.run() => {}
             () = shared.report_budgets() => {}
             () = report_expiry(certificate) => {}
             () = shutdown.cancelled() => {}
         }
-        streams.admission.stop();
+        rooms.admission.stop();
         tokio::join!(
             messages.send_members_away(),
             streams.hand_over(limits.messages.goaway)

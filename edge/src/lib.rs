@@ -20,8 +20,10 @@ pub use config::{Config, Limits, Tls};
 pub use edge::{Edge, Handle};
 pub use http::openapi;
 pub use listeners::Addresses;
+pub use longspan_access::{self as access, auth, webhook};
 pub use longspan_recording as recording;
-pub use longspan_streams::{auth, controller, steering, transcoding, webhook};
+pub use longspan_rooms::{self as rooms, steering};
+pub use longspan_streams::transcoding;
 pub use longspan_webrtc::{
     Addresses as WebRtcAddresses, Config as WebRtc, ExternalServers, TurnAuth,
 };

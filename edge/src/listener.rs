@@ -3,11 +3,11 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use longspan_proto::share::UNKNOWN;
-use longspan_streams::{
-    Streams,
+use longspan_rooms::{
     metrics::rejected,
     pools::{Pool, Slot},
 };
+use longspan_streams::Streams;
 use longspan_tls::Acceptor;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{

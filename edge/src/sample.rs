@@ -3,6 +3,7 @@
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use longspan_access::auth::Verb;
 use longspan_media::{
     Kind,
     flv::{Demuxer, Loop, LoopError, Tag, amf0, tag_type},
@@ -11,9 +12,9 @@ use longspan_proto::{
     backoff::Backoff,
     ids::{RoomName, Stream},
 };
+use longspan_rooms::{Permit, Protocol};
 use longspan_streams::{
-    Permit, Protocol, Streams,
-    auth::Verb,
+    Streams,
     publish::{End, MediaError, Options, Publisher},
 };
 use serde_json::Value;
@@ -51,7 +52,7 @@ pub async fn run(
         loop {
             let tags = Loop::new(&file, None)?;
             // Unlike other publishers, the sample stops when the edge is drained, and returns afterwards.
-            streams.admission.wait_until_open().await;
+            streams.rooms.admission.wait_until_open().await;
             match publish(streams, permit.clone(), tags).await {
                 Ok(()) => backoff.reset(),
                 Err(why @ (End::Superseded { .. } | End::Stopping)) => {
@@ -78,7 +79,7 @@ async fn publish(streams: &Arc<Streams>, permit: Permit, mut tags: Loop) -> Resu
         tokio::select! {
             () = sleep_until(started + due) => {}
             end = publisher.ended() => break Err(end),
-            () = streams.admission.wait_until_closed() => break Ok(()),
+            () = streams.rooms.admission.wait_until_closed() => break Ok(()),
         }
         if let Err(error) = write(&mut publisher, &mut demuxer, tag) {
             break Err(error.into());

@@ -7,10 +7,12 @@ use std::{
 
 use longspan_messages::Messages;
 use longspan_proto::ids::Region;
+use longspan_rooms::Rooms;
 use longspan_streams::Streams;
 
 /// One for each edge.
 pub(crate) struct Shared {
+    pub(crate) rooms: Arc<Rooms>,
     pub(crate) streams: Arc<Streams>,
     pub(crate) messages: Arc<Messages>,
     pub(crate) replays: longspan_recording::Replays,

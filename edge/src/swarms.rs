@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use longspan_streams::{
+use longspan_rooms::{
     clock::Clock,
     pools::{Pool, Pools, Slot},
 };

@@ -83,8 +83,8 @@ pub async fn bind(
     let recorded = handle.clone();
     telemetry.sources.push(Box::new(move |at_ms, span_ms| {
         let streams = recorded.streams();
-        let mut all = streams.quality.take_rows(at_ms, span_ms, full_addresses);
-        recorded.node().set_delivery(streams.quality.delivery());
+        let mut all = streams.take_rows(at_ms, span_ms, full_addresses);
+        recorded.node().set_delivery(streams.delivery());
         all.extend(streams.rooms.take_rows(at_ms, span_ms));
         all
     }));
@@ -159,7 +159,7 @@ fn keep_user_keys(
     };
     let (edge, current) = (edge.clone(), current.clone());
     let keep = async move {
-        let sent = edge.streams().keys.file.clone();
+        let sent = edge.streams().rooms.verifier.keys.file.clone();
         let apply = || {
             let config = current.lock();
             let auth = auth(&config)?;

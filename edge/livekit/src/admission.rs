@@ -6,9 +6,10 @@ use axum::{extract::ws::WebSocketUpgrade, response::Response};
 use livekit_protocol::{
     DisconnectReason, RegionInfo, RegionSettings, leave_request::Action as Next,
 };
+use longspan_access::auth::Denied;
 use longspan_proto::ids::{NodeId, RoomName};
 use longspan_relay::node::{NodeInfo, Verb};
-use longspan_streams::{Permit, auth::Denied, drain::alternatives::MAX_ALTERNATIVES};
+use longspan_rooms::{Permit, drain::alternatives::MAX_ALTERNATIVES};
 use longspan_webrtc::Server;
 
 use crate::{
@@ -57,8 +58,8 @@ impl Service {
     pub async fn validate(&self, client: &Client) -> Result<(), Refusal> {
         let application = self.read(client).await?;
         self.authorize(client, &application).await?;
-        if self.streams.admission.alternatives().is_empty() {
-            self.streams.admission.admit(LIVEKIT)?;
+        if self.streams.rooms.admission.alternatives().is_empty() {
+            self.streams.rooms.admission.admit(LIVEKIT)?;
         }
         Ok(())
     }
@@ -67,6 +68,7 @@ impl Service {
     pub async fn regions(&self, client: &Client) -> Result<RegionSettings, Refusal> {
         let application = self.read(client).await?;
         let choice = (self.streams)
+            .rooms
             .steer_when_known(application.credential(client), application.action())
             .await?;
         let region = |edge: NodeInfo| RegionInfo {
@@ -103,7 +105,7 @@ impl Service {
         let (own, theirs) = socket::pair();
         let request = &application.join.request;
         if !request.reconnect {
-            self.streams.admission.admit(LIVEKIT)?;
+            self.streams.rooms.admission.admit(LIVEKIT)?;
             self.streams.admit_unless_saturated(&permit)?;
             let session = Session::open(self, server, permit, application, client).await?;
             self.streams.tasks.spawn(session.run(own));
@@ -137,10 +139,11 @@ impl Service {
             .edge
             .as_ref()
             .filter(|edge| resumes && *edge != me);
-        if home.is_none() && (resumes || self.streams.admission.is_open()) {
+        if home.is_none() && (resumes || self.streams.rooms.admission.is_open()) {
             return Ok(None);
         }
         let choice = (self.streams)
+            .rooms
             .steer(application.credential(client), application.action())
             .await?;
         let edges: Vec<NodeId> = match home {
@@ -167,7 +170,7 @@ impl Service {
             .or(join.token.take())
             .filter(|token| !token.is_empty());
         let token = token.ok_or(Denied::Missing)?;
-        let ticket = match self.streams.steering.open_session(&token).await? {
+        let ticket = match self.streams.rooms.steering.open_session(&token).await? {
             Some(json) => {
                 serde_json::from_str(&json).map_err(|why| Denied::Invalid(why.to_string()))?
             }
@@ -191,6 +194,7 @@ impl Service {
         application: &Application,
     ) -> Result<(&Arc<Server>, Permit), Refusal> {
         let permit = (self.streams)
+            .rooms
             .authorize(application.credential(client), application.action())
             .await?;
         let off = || {

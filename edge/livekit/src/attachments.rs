@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use longspan_access::auth::{Denied, Verb};
 use longspan_proto::ids::Stream;
+use longspan_rooms::{Permit, metrics::rejected};
 use longspan_streams::{
-    Permit, Streams,
-    auth::{Denied, Verb},
-    metrics::rejected,
+    Streams,
     publish::{End, Refused},
 };
 use longspan_webrtc::{OpenError, Peer, PublishError, Publishing, Sections, View};
@@ -142,6 +142,7 @@ impl Context {
         let stream = Stream::new(stream).map_err(|why| Denied::Forbidden(why.to_string()))?;
         Ok(self
             .streams
+            .rooms
             .authorize_within(&self.permit, verb, stream)
             .await?)
     }

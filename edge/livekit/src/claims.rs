@@ -5,8 +5,8 @@
 use std::collections::HashMap;
 
 use livekit_protocol::TrackSource;
+use longspan_access::auth::{Denied, MAX_TOKEN};
 use longspan_proto::ids::{NodeId, Room};
-use longspan_streams::auth::{Denied, MAX_TOKEN};
 use serde::{Deserialize, Serialize};
 
 use crate::{Refusal, participant::Profile};

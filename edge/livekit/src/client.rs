@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use longspan_proto::ids;
-use longspan_streams::{Action, Credential, Protocol, pools::Slot};
+use longspan_rooms::{Action, Credential, Protocol, pools::Slot};
 
 use crate::{claims::Ticket, join::Join, participant::Profile};
 

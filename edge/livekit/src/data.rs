@@ -4,8 +4,8 @@ use livekit_protocol::{
     DataPacket, ParticipantInfo,
     data_packet::{Kind, Value},
 };
+use longspan_access::grants::Grants;
 use longspan_proto::wire::envelope::Class;
-use longspan_streams::grants::Grants;
 use longspan_webrtc::MAX_DATA;
 use prost::Message;
 

@@ -15,7 +15,7 @@ use longspan_proto::{
     wire::call::{Open, Verb},
 };
 use longspan_relay::node::{Call, Handle, IncomingCall};
-use longspan_streams::rooms::Room;
+use longspan_rooms::Room;
 use prost::Message;
 use tokio::{
     sync::oneshot,

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use livekit_protocol::{ParticipantInfo, ParticipantPermission, TrackSource};
+use longspan_access::control::Rights;
 use longspan_media::Kind;
-use longspan_streams::Rights;
 use serde::{Deserialize, Serialize};
 
 /// In bytes, as that of a token.

@@ -1,6 +1,7 @@
 //! Why a client cannot connect.
 
-use longspan_streams::{auth::Denied, drain::GoingAway, rooms::TooMany};
+use longspan_access::auth::Denied;
+use longspan_rooms::{TooMany, drain::GoingAway};
 use longspan_webrtc::OpenError;
 
 /// Why a client cannot connect.

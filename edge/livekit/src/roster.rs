@@ -8,7 +8,7 @@ use livekit_protocol::{
 };
 use longspan_media::VideoCodec;
 use longspan_proto::livekit::sid;
-use longspan_streams::rooms::Published;
+use longspan_rooms::Published;
 
 use crate::{LIVEKIT, wire::Record};
 

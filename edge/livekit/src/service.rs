@@ -6,7 +6,8 @@ use std::{
 };
 
 use longspan_proto::{features, ids::RoomName};
-use longspan_streams::{Streams, rooms::Room};
+use longspan_rooms::Room;
+use longspan_streams::Streams;
 use longspan_webrtc::{IceServers, Server};
 use parking_lot::Mutex;
 

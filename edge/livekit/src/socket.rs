@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use longspan_proto::wire::call::MAX_CALL_MESSAGE;
 use longspan_relay::node::Call;
-use longspan_streams::metrics::rejected;
+use longspan_rooms::metrics::rejected;
 use tokio::{sync::mpsc, time::timeout};
 
 /// Messages that wait for a client.

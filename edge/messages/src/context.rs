@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use longspan_relay::pools::{Pool, Slot};
-use longspan_streams::{Streams, clock::Clock};
+use longspan_rooms::{Rooms, clock::Clock};
 use tokio::sync::watch;
 
 use crate::{goaway::GoAway, limits::Limits};
 
 pub(crate) struct Context {
-    pub(crate) streams: Arc<Streams>,
+    pub(crate) rooms: Arc<Rooms>,
     pub(crate) limits: Limits,
     pub(crate) clock: Clock,
     /// Set while members are to leave this edge.
@@ -24,10 +24,10 @@ pub(crate) struct MemberSlot {
 }
 
 impl Context {
-    pub(crate) fn new(streams: Arc<Streams>, limits: Limits) -> Context {
+    pub(crate) fn new(rooms: Arc<Rooms>, limits: Limits) -> Context {
         Context {
-            members: streams.node.pools().add("members", limits.members),
-            streams,
+            members: rooms.node.pools().add("members", limits.members),
+            rooms,
             limits,
             clock: Clock::default(),
             goaway: watch::Sender::new(None),
@@ -49,7 +49,7 @@ impl Context {
 
     /// How long a room is followed after its last member left: nobody reconnects to an edge that admits nobody.
     pub(crate) fn linger(&self) -> Duration {
-        match self.streams.admission.is_open() {
+        match self.rooms.admission.is_open() {
             true => self.limits.linger,
             false => Duration::ZERO,
         }

@@ -20,7 +20,7 @@ use longspan_proto::{
 };
 use longspan_relay::node::Call;
 use longspan_roomlog::journal::Reporter;
-use longspan_streams::{Streams, participants::Change, rooms::Room};
+use longspan_rooms::{Room, Rooms, participants::Change};
 use longspan_task::essential;
 use parking_lot::Mutex;
 use tokio::{
@@ -45,12 +45,12 @@ const LAST_REPORT: Duration = Duration::from_secs(1);
 
 /// The reporters of all rooms with participants, streams or unreported events.
 pub(crate) struct Events {
-    streams: Weak<Streams>,
-    rooms: Mutex<HashMap<RoomName, Arc<RoomEvents>>>,
+    rooms: Weak<Rooms>,
+    reporters: Mutex<HashMap<RoomName, Arc<RoomEvents>>>,
 }
 
 struct RoomEvents {
-    streams: Arc<Streams>,
+    rooms: Arc<Rooms>,
     room: Arc<Room>,
     reporter: Mutex<Reporter>,
     queued: Notify,
@@ -59,31 +59,31 @@ struct RoomEvents {
 
 impl Events {
     /// Reports from now on, until the edge stops.
-    pub fn start(streams: &Arc<Streams>) {
+    pub fn start(rooms: &Arc<Rooms>) {
         let events = Arc::new(Events {
-            streams: Arc::downgrade(streams),
-            rooms: Mutex::default(),
+            rooms: Arc::downgrade(rooms),
+            reporters: Mutex::default(),
         });
         let observer = move |room: &Arc<Room>, change| events.push(room, change);
-        streams.rooms.observe(Box::new(observer));
+        rooms.observe(Box::new(observer));
     }
 
     fn push(self: &Arc<Self>, room: &Arc<Room>, change: Change) {
-        let Some(streams) = self.streams.upgrade().filter(|it| !it.stop.is_cancelled()) else {
+        let Some(rooms) = self.rooms.upgrade().filter(|it| !it.stop.is_cancelled()) else {
             return;
         };
-        let mut rooms = self.rooms.lock();
-        let of_room = rooms.entry(room.name().clone()).or_insert_with(|| {
-            let reporter = Reporter::new(streams.node.id().clone(), SessionId(rand::random()));
+        let mut reporters = self.reporters.lock();
+        let of_room = reporters.entry(room.name().clone()).or_insert_with(|| {
+            let reporter = Reporter::new(rooms.node.id().clone(), SessionId(rand::random()));
             let of_room = Arc::new(RoomEvents {
-                streams: streams.clone(),
+                rooms: rooms.clone(),
                 room: room.clone(),
                 reporter: Mutex::new(reporter),
                 queued: Notify::new(),
                 answered: Notify::new(),
             });
             let run = self.clone().run(of_room.clone());
-            streams.tasks.spawn(essential("room events", run));
+            rooms.tasks.spawn(essential("room events", run));
             of_room
         });
         of_room.reporter.lock().push(event(room, change));
@@ -92,7 +92,7 @@ impl Events {
 
     async fn run(self: Arc<Self>, room: Arc<RoomEvents>) {
         let stopped = async {
-            room.streams.stop.cancelled().await;
+            room.rooms.stop.cancelled().await;
             let now_ms = unix_ms();
             room.reporter.lock().end_all(now_ms, "edge_stopped");
             room.queued.notify_one();
@@ -109,15 +109,15 @@ impl Events {
         tokio::select! {
             () = room.report() => {}
             () = finished => {}
-            () = stopped => drop(self.rooms.lock().remove(room.room.name())),
+            () = stopped => drop(self.reporters.lock().remove(room.room.name())),
         }
     }
 
     fn remove_if_finished(&self, room: &RoomEvents) -> bool {
-        let mut rooms = self.rooms.lock();
+        let mut reporters = self.reporters.lock();
         let is_finished = room.reporter.lock().is_finished();
         if is_finished {
-            rooms.remove(room.room.name());
+            reporters.remove(room.room.name());
         }
         is_finished
     }
@@ -144,14 +144,14 @@ impl RoomEvents {
 
     /// Any relay may become a member of the room's group, by a repair or a move.
     fn has_older_relays(&self) -> bool {
-        let directory = self.streams.node.directory().borrow().clone();
+        let directory = self.rooms.node.directory().borrow().clone();
         let mut nodes = directory.nodes.values();
         nodes.any(|node| node.role == Role::Relay && !EVENTS.is_in(node.features))
     }
 
     /// Calls the group's leader, and the next one whenever it is lost. Never returns.
     async fn report_to_group(&self, group: u64) {
-        let (node, name, view) = (&self.streams.node, self.room.name(), self.room.state());
+        let (node, name, view) = (&self.rooms.node, self.room.name(), self.room.state());
         let mut discovery = LeaderDiscovery::default();
         loop {
             let members = leader::group_members(&view);

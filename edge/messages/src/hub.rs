@@ -14,15 +14,13 @@ use longspan_proto::{
 };
 use longspan_relay::node::{Handle, RoomView};
 use longspan_roomlog::Retention;
+use longspan_rooms::{CountGuard, Room};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, mpsc, watch},
     task::yield_now,
     time::{MissedTickBehavior, interval, sleep},
 };
-
-pub(super) use self::state::LeaderResponse;
-use longspan_streams::rooms::{self, Room};
 
 use self::state::{LocalMember, SessionProgress, State};
 use super::{
@@ -38,6 +36,8 @@ use crate::{
     context::{Context, MemberSlot},
     limits::Limits,
 };
+
+pub(super) use self::state::LeaderResponse;
 
 /// How often timeouts are checked. Requests time out this much late at most.
 const TICK: Duration = Duration::from_millis(250);
@@ -87,7 +87,7 @@ pub(super) struct Membership {
     pub responses: mpsc::Receiver<LeaderResponse>,
     pub writer: Arc<MemberWriter>,
     slot: MemberSlot,
-    _in_room: rooms::CountGuard,
+    _in_room: CountGuard,
 }
 
 impl Drop for Membership {
@@ -233,7 +233,7 @@ impl Hub {
             () = self.forward_requests(context, room) => {}
             () = self.check_timeouts(context, remove_if_empty) => {}
             () = self.write_to_members(context) => {}
-            () = context.streams.stop.cancelled() => {}
+            () = context.rooms.stop.cancelled() => {}
         }
     }
 

@@ -9,6 +9,7 @@ mod limits;
 
 use std::sync::Arc;
 
+use longspan_access::grants::{self, Grants};
 use longspan_proto::{
     ids::{RoomName, SessionId},
     time::Time,
@@ -17,12 +18,7 @@ use longspan_proto::{
         room::{Answer, Request},
     },
 };
-
-pub use self::limits::Limits;
-use longspan_streams::{
-    grants::{self, Grants},
-    metrics::rejected,
-};
+use longspan_rooms::metrics::rejected;
 
 use super::{
     goaway::GoAway,
@@ -30,6 +26,8 @@ use super::{
     view::{Batch, Cursor, Next, View},
     wire::{self, Body, Incoming, Invalid, Outgoing, Publish, Resume},
 };
+
+pub use self::limits::Limits;
 
 /// Most messages in one batch, ordered and ephemeral ones together.
 const BATCH: usize = 128;

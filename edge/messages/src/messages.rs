@@ -10,6 +10,7 @@ use std::{
 };
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
+use longspan_access::auth::Access;
 use longspan_proto::{
     control::{answer::Reply, query::Request},
     features::SCHEDULING,
@@ -17,11 +18,9 @@ use longspan_proto::{
     wire::envelope::{Envelope, MAX_MEMBER, MAX_MEMBER_OF_OLDER_NODES},
 };
 use longspan_relay::node::IncomingQuery;
-use longspan_streams::{
-    Permit, Protocol, Streams,
-    auth::Access,
+use longspan_rooms::{
+    Permit, Protocol, Room, Rooms, TooMany,
     drain::{AdmissionState, GoingAway},
-    rooms::{Room, TooMany},
 };
 use longspan_task::essential;
 use metrics::{Unit, describe_counter, describe_histogram};
@@ -97,7 +96,7 @@ pub enum JoinRefused {
 
 impl Messages {
     /// Its tasks end when the edge stops.
-    pub fn new(streams: Arc<Streams>, limits: Limits) -> Messages {
+    pub fn new(rooms: Arc<Rooms>, limits: Limits) -> Messages {
         describe_histogram!(
             "longspan_log_ack_seconds",
             Unit::Seconds,
@@ -108,23 +107,21 @@ impl Messages {
             Unit::Count,
             "Gaps in a room's message log reported to members"
         );
-        Events::start(&streams);
+        Events::start(&rooms);
         let hubs = Arc::<Hubs>::default();
         let erasures =
-            (streams.node).queries_for(|request| matches!(request, Request::EraseViews(_)));
+            (rooms.node).queries_for(|request| matches!(request, Request::EraseViews(_)));
         let erase = essential("view erasure", erase_views(erasures, hubs.clone()));
-        (streams.tasks).spawn(streams.stop.clone().run_until_cancelled_owned(erase));
+        (rooms.tasks).spawn(rooms.stop.clone().run_until_cancelled_owned(erase));
         let known = Arc::downgrade(&hubs);
         let send = move |envelope| {
             let message = Envelope::decode(envelope).ok()?;
             let hub = known.upgrade()?.lock().get(&message.room)?.clone();
             Some(hub.send_direct(message))
         };
-        let _ = streams
-            .direct
-            .set(Box::new(move |it| send(it).unwrap_or(0)));
+        let _ = rooms.direct.set(Box::new(move |it| send(it).unwrap_or(0)));
         Messages {
-            context: Arc::new(Context::new(streams, limits)),
+            context: Arc::new(Context::new(rooms, limits)),
             hubs,
             next_key: AtomicU64::new(1),
         }
@@ -144,20 +141,20 @@ impl Messages {
         let (context, access) = (self.context.clone(), &permit.access);
         let (upgrade, encoding) =
             socket::negotiate(upgrade).map_err(JoinRefused::UnknownSubprotocol)?;
-        let name = name(access, &context.streams)?;
-        context.streams.admission.admit(WEBSOCKET)?;
+        let name = name(access, &context.rooms)?;
+        context.rooms.admission.admit(WEBSOCKET)?;
         let limit = context.limits.members;
         let slot = context
             .slot(&access.room.tenant)
             .ok_or(JoinRefused::TooManyMembers { limit })?;
-        let room = context.streams.rooms.get(&access.room)?;
+        let room = context.rooms.get(&access.room)?;
         let membership = self.join(
             room.clone(),
             name.clone(),
             slot,
             MemberWriter::new(socket, encoding),
         );
-        let tasks = context.streams.tasks.clone();
+        let tasks = context.rooms.tasks.clone();
         Ok(upgrade.on_upgrade(move |socket| {
             tasks.track_future(async move {
                 let Access {
@@ -175,7 +172,7 @@ impl Messages {
                 );
                 let connection = Connection {
                     context: &context,
-                    session: context.streams.session(&permit, room),
+                    session: context.rooms.session(&permit, room),
                     socket,
                     encoding,
                     member: member
@@ -210,14 +207,12 @@ impl Messages {
 
     /// Calls `enter` under the lock, because an unused hub may be removed at any time. Starts the hub if there is none.
     fn with_hub<T>(self: &Arc<Self>, room: Arc<Room>, enter: impl FnOnce(&Arc<Hub>) -> T) -> T {
-        let Context {
-            streams, limits, ..
-        } = &*self.context;
+        let Context { rooms, limits, .. } = &*self.context;
         let mut hubs = self.hubs.lock();
         enter(hubs.entry(room.name().clone()).or_insert_with(|| {
-            let hub = Arc::new(Hub::new(streams.node.clone(), room, *limits));
+            let hub = Arc::new(Hub::new(rooms.node.clone(), room, *limits));
             let (messages, running) = (self.clone(), hub.clone());
-            streams.tasks.spawn(async move {
+            rooms.tasks.spawn(async move {
                 let remove_if_empty = || messages.remove_if_empty(&running);
                 essential("room hub", running.run(&messages.context, remove_if_empty)).await;
             });
@@ -237,14 +232,14 @@ impl Messages {
 
     /// Sends members to other edges while this one is drained. Never returns.
     pub async fn follow_admission(&self) {
-        let mut admission = self.context.streams.admission.watch();
+        let mut admission = self.context.rooms.admission.watch();
         loop {
             let state = *admission.borrow_and_update();
             let goaway = match state {
                 AdmissionState::Open => None,
                 AdmissionState::Draining => {
                     let least = self.context.limits.goaway.max(MIN_DRAIN_NOTICE);
-                    Some(self.notice(least, self.context.streams.admission.time_left()))
+                    Some(self.notice(least, self.context.rooms.admission.time_left()))
                 }
                 AdmissionState::DrainExpired => Some(GoAway::Close),
                 // `send_members_away` takes over.
@@ -272,7 +267,7 @@ impl Messages {
     fn notice(&self, least: Duration, most: Duration) -> GoAway {
         let members = self.context.members();
         let notice = GoAway::notice(
-            self.context.streams.admission.alternatives(),
+            self.context.rooms.admission.alternatives(),
             members,
             least,
             most,
@@ -297,9 +292,9 @@ async fn erase_views(mut queries: mpsc::Receiver<IncomingQuery>, hubs: Arc<Hubs>
 }
 
 /// The member's name: the token's subject, or a random one.
-fn name(access: &Access, streams: &Streams) -> Result<Arc<str>, JoinRefused> {
+fn name(access: &Access, rooms: &Rooms) -> Result<Arc<str>, JoinRefused> {
     let are_all_upgraded = || {
-        let directory = streams.node.directory().borrow().clone();
+        let directory = rooms.node.directory().borrow().clone();
         (directory.nodes.values()).all(|node| SCHEDULING.is_in(node.features))
     };
     match access.identity.len() {

@@ -6,9 +6,12 @@ use axum::{
     body::Bytes,
     extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade},
 };
+use longspan_access::auth::Denied;
 use longspan_proto::wire::room::Request;
-use longspan_streams::metrics::{Session, rejected};
-use longspan_streams::{RightsWatch, auth::Denied};
+use longspan_rooms::{
+    RightsWatch,
+    metrics::{Session, rejected},
+};
 use metrics::counter;
 use tokio::time::{sleep, sleep_until, timeout};
 use tokio_tungstenite::tungstenite::{self, error::ProtocolError};
@@ -87,7 +90,7 @@ impl Connection<'_> {
 
     async fn serve(&mut self, ended: impl Future<Output = Denied>) -> Result<(), Disconnected> {
         tokio::pin!(ended);
-        let stop = self.context.streams.stop.clone();
+        let stop = self.context.rooms.stop.clone();
         let mut goaway = self.context.goaway.subscribe();
         // It may have been set while the connection was being made.
         goaway.mark_changed();

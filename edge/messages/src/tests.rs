@@ -1,5 +1,6 @@
 //! Tests of [`Member`]: messages in, actions out.
 
+use longspan_access::grants::Grants;
 use longspan_proto::{
     ids::{Room, RoomName, SessionId, Tenant},
     time::Time,
@@ -9,7 +10,6 @@ use longspan_proto::{
     },
 };
 use longspan_roomlog::Snapshot;
-use longspan_streams::grants::Grants;
 use serde_json::{Value, json};
 
 use super::{

@@ -14,12 +14,11 @@ use longspan_messages::{
     wire::{Encoding, Event as Message},
 };
 use longspan_proto::ids::{Generation, Stream};
-use longspan_streams::{
-    Streams,
+use longspan_rooms::{
+    Room,
     clock::{Clock, sleep_until_some},
-    rooms::Room,
-    subscribe::Event,
 };
+use longspan_streams::{Streams, subscribe::Event};
 use metrics::counter;
 use parking_lot::Mutex;
 use serde_json::json;

@@ -3,11 +3,9 @@
 use std::{fs::File, os::unix::fs::FileExt, path::Path, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
+use longspan_jobs::{Ffmpeg, Job};
 use longspan_proto::control::StoredExport;
-use longspan_streams::{
-    jobs::Job,
-    transcoding::{Encoder, Ffmpeg},
-};
+use longspan_streams::transcoding::Encoder;
 use tokio::time::sleep;
 
 use crate::{

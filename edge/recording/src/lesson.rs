@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longspan_access::grants::NAME;
 use longspan_media::captions::{Caption, MAX_LANGUAGES, language_of};
-use longspan_streams::grants::NAME;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use longspan_streams::grants::NAME;
+use longspan_access::grants::NAME;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

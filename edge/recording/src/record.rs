@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_jobs::Job;
 use longspan_proto::{
     backoff::Backoff,
     control::{StoredRecording, job::Task},
     ids::{RoomName, Tenant},
 };
-use longspan_streams::jobs::Job;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},
@@ -174,7 +174,7 @@ impl Recorder {
             .map(|it| it.1)
             .or_else(|| self.streams.node.ready().err());
         job.update(|it| {
-            it.is_failing = failure.is_some() || !self.streams.admission.is_open();
+            it.is_failing = failure.is_some() || !self.streams.rooms.admission.is_open();
             it.spool_bytes = spool.bytes();
         });
         let errors = [failure.unwrap_or_default(), store_error];

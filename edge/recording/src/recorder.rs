@@ -9,12 +9,13 @@ use std::{
 };
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
+use longspan_jobs::{Ffmpeg, Job};
 use longspan_messages::Messages;
 use longspan_proto::{
     backoff::Backoff,
     control::{StoreQuery, StoredRecording, answer::Reply, job::Task, query::Request},
 };
-use longspan_streams::{Streams, jobs::Job, transcoding::Ffmpeg};
+use longspan_streams::Streams;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::Mutex;
 use tokio::{

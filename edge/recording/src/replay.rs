@@ -14,7 +14,7 @@ use longspan_proto::{
     ids::RoomName,
 };
 use longspan_relay::node::{ClaimError, Handle};
-use longspan_streams::controller::find_recordings;
+use longspan_rooms::controller::find_recordings;
 use tokio::{
     sync::{OnceCell, Semaphore},
     time::Instant,

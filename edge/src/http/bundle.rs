@@ -13,7 +13,7 @@ use axum::{
 };
 use longspan_media::VideoSource;
 use longspan_proto::ids::{Room, Stream};
-use longspan_streams::metrics::rejected;
+use longspan_rooms::metrics::rejected;
 use longspan_webrtc::{Client, Refusals, Role, View, Wanted};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

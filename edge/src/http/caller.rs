@@ -6,7 +6,7 @@ use axum::{
     extract::{ConnectInfo, FromRequestParts},
     http::{HeaderMap, header, request::Parts},
 };
-use longspan_streams::{Credential, Protocol, pools::Slot};
+use longspan_rooms::{Credential, Protocol, pools::Slot};
 
 use crate::shared::Shared;
 
@@ -27,7 +27,7 @@ impl FromRequestParts<Arc<Shared>> for Caller {
     ) -> Result<Caller, Infallible> {
         let peer = parts.extensions.get::<ConnectInfo<IpAddr>>();
         let peer = peer.map_or(IpAddr::from([0, 0, 0, 0]), |ConnectInfo(address)| *address);
-        let proxies = &shared.streams.steering.proxies;
+        let proxies = &shared.rooms.steering.proxies;
         let forwarded = parts.headers.get_all(proxies.header.name()).iter();
         Ok(Caller {
             headers: parts.headers.clone(),

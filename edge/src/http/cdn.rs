@@ -11,7 +11,8 @@ use axum::{
 use longspan_clock::unix_seconds;
 use longspan_media::hls::Name;
 use longspan_proto::ids::{Room, RoomName, Stream, Tenant, Track};
-use longspan_streams::{Action, Protocol, cdn::PathError};
+use longspan_rooms::{Action, Protocol, cdn::PathError};
+use longspan_streams::subscribe::WatchError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -61,10 +62,11 @@ pub(super) async fn lease(
     let action = Action::Watch(Room::new(&room)?, Stream::new(&stream)?);
     let protocol = Protocol::http("hls");
     let permit = streams
+        .rooms
         .authorize(caller.credential(protocol), action)
         .await?;
-    streams.admission.admit(protocol)?;
-    let cdn = streams.cdn_lease(&permit).map(|it| CdnLease {
+    streams.rooms.admission.admit(protocol)?;
+    let cdn = streams.rooms.cdn_lease(&permit).map(|it| CdnLease {
         url: it.url,
         next_url: it.next_url,
         next_in_ms: it.next_in_ms,
@@ -105,7 +107,12 @@ pub(super) async fn file(
     // Nothing of one request may get into a response that all viewers share.
     let caller = caller.with_directives_only();
     let names = (RoomName { tenant, room }, stream.clone());
-    let authorized = streams.authorize_path(names, &signature, caller.address());
+    let authorized = streams.rooms.authorize_path(
+        names,
+        &signature,
+        caller.address(),
+        streams.limits.room_wait,
+    );
     let (permit, expires) = authorized.await?;
     let (track, file) = match file.split_once('/') {
         Some((track, file)) => (Some(Track::new(track)?), file),
@@ -154,7 +161,8 @@ impl From<PathError> for ApiError {
             PathError::Disabled => (StatusCode::FORBIDDEN, "cdn_disabled"),
             PathError::NoKey => (StatusCode::SERVICE_UNAVAILABLE, "keys_unavailable"),
             PathError::Denied(denied) => return denied.into(),
-            PathError::Watch(error) => return error.into(),
+            PathError::Unavailable { room } => return WatchError::Unavailable { room }.into(),
+            PathError::TooMany(error) => return WatchError::from(error).into(),
         };
         ApiError::new(status, slug, error.to_string())
     }

@@ -23,7 +23,7 @@ use axum::{
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use longspan_proto::ids::{Room, Stream};
-use longspan_streams::{Action, Permit, Protocol};
+use longspan_rooms::{Action, Permit, Protocol};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 use utoipa::ToSchema;
@@ -98,7 +98,7 @@ pub(super) async fn download(
     caller: Caller,
 ) -> Result<Response, ApiError> {
     let permit = admit(&shared, room, &caller, (BLOCKS * BLOCK.len()) as u64).await?;
-    let meter = shared.streams.meter(&permit)?;
+    let meter = shared.rooms.meter(&permit)?;
     let blocks =
         stream::once(sleep(PAUSE)).flat_map(|()| stream::repeat(BLOCK.clone()).take(BLOCKS));
     let body = stream::iter([BLOCK.slice(..FIRST_BYTES)])
@@ -134,7 +134,7 @@ pub(super) async fn upload(
         .min(MAX_UPLOAD);
     let permit = admit(&shared, room, &caller, allowed).await?;
     webrtc::check_type(&headers, "application/octet-stream")?;
-    let meter = shared.streams.meter(&permit)?;
+    let meter = shared.rooms.meter(&permit)?;
     let mut body = body.into_data_stream();
     let is_complete = async {
         let mut received = 0;
@@ -200,7 +200,9 @@ pub(super) async fn session(
     webrtc::check_type(&headers, webrtc::SDP)?;
     let (room, stream) = (&user.room.room, Stream::new(&UNPUBLISHED)?);
     let streams = &shared.streams;
-    let permit = streams.authorize_report(caller.credential(CHECK), room.clone(), stream);
+    let permit = streams
+        .rooms
+        .authorize_report(caller.credential(CHECK), room.clone(), stream);
     let opened = webrtc::server(&shared)?.play(permit.await?, offer).await?;
     let (server, name) = (shared.webrtc.clone(), opened.name.clone());
     let close = async move {
@@ -227,7 +229,10 @@ async fn admit(
 ) -> Result<Permit, ApiError> {
     let action = Action::List(Room::new(&room?.0)?);
     let streams = &shared.streams;
-    let permit = streams.authorize(caller.credential(CHECK), action).await?;
+    let permit = streams
+        .rooms
+        .authorize(caller.credential(CHECK), action)
+        .await?;
     streams.admit_unless_saturated(&permit)?;
     let (user, mut budget) = (&permit.access, shared.check_budget.lock());
     let tenancy = shared.streams.node.pools().tenancy();

@@ -28,7 +28,8 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use longspan_messages::shared_socket::{OwnedSocket, SharedSocket};
-use longspan_streams::{pools::Slot, rare};
+use longspan_rooms::pools::Slot;
+use longspan_streams::rare;
 use longspan_webrtc::is_webrtc;
 use tokio::{
     io::AsyncBufReadExt,
@@ -161,7 +162,7 @@ async fn run<C: Future<Output = hyper::Result<()>>>(
     let ended = tokio::select! {
         result = connection.as_mut() => Some(result),
         () = rare(shared.streams.stop.cancelled()) => None,
-        () = rare(shared.streams.admission.wait_for_eviction()) => None,
+        () = rare(shared.rooms.admission.wait_for_eviction()) => None,
         () = idle => None,
     };
     let result = match ended {

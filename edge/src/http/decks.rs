@@ -20,7 +20,7 @@ use axum::{
 use futures_util::stream;
 use longspan_proto::{control, deck::MAX_BYTES, ids::Room};
 use longspan_recording::decks::{DeckError, Format, MAX_IMAGE_BYTES};
-use longspan_streams::{Action, Permit, Protocol};
+use longspan_rooms::{Action, Permit, Protocol};
 use multer::{Constraints, Multipart, SizeLimit};
 use serde::{Deserialize, Serialize};
 use tokio_stream::StreamExt;
@@ -99,7 +99,7 @@ async fn teacher(shared: &Shared, room: &str, caller: &Caller) -> Result<Permit,
         .token()
         .map_or(Action::List as fn(Room) -> Action, |_| Action::Administer);
     Ok(shared
-        .streams
+        .rooms
         .authorize(caller.credential(SLIDES), action(Room::new(room)?))
         .await?)
 }
@@ -147,7 +147,7 @@ pub(super) async fn add(
     let body = Lingering::new(body);
     let Path(room) = path?;
     let permit = teacher(&shared, &room, &caller).await?;
-    shared.streams.admission.admit(SLIDES)?;
+    shared.rooms.admission.admit(SLIDES)?;
     let title = query
         .map_err(|why| DeckError::Invalid(why.body_text()))?
         .0
@@ -277,6 +277,7 @@ pub(super) async fn page(
 ) -> Result<Response, ApiError> {
     let (Path((room, deck, page)), streams) = (path?, &shared.streams);
     let permit = streams
+        .rooms
         .authorize(caller.credential(SLIDES), Action::List(Room::new(&room)?))
         .await?;
     let image = shared

@@ -6,11 +6,10 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use longspan_access::auth::Denied;
 use longspan_proto::ids::NameError;
-use longspan_streams::{
-    auth::Denied, drain::GoingAway, metrics::rejected, publish::Refused, rooms::TooMany,
-    subscribe::WatchError,
-};
+use longspan_rooms::{TooMany, drain::GoingAway, metrics::rejected};
+use longspan_streams::{publish::Refused, subscribe::WatchError};
 use serde::Serialize;
 use utoipa::{IntoResponses, ToSchema};
 

@@ -13,7 +13,7 @@ use axum::{
 };
 use bytes::Bytes;
 use longspan_proto::ids::Room;
-use longspan_streams::{Action, Protocol, steering::Choice};
+use longspan_rooms::{Action, Protocol, steering::Choice};
 use serde::Serialize;
 use utoipa::{IntoResponses, ToSchema};
 
@@ -186,7 +186,7 @@ pub(super) async fn ping(State(shared): App) -> Response {
 
 async fn media(shared: &Shared, target: &Target, caller: &Caller) -> Result<Response, ApiError> {
     let choice = target.steer(&shared.streams, caller).await?;
-    shared.streams.steering.wait_for_loads().await;
+    shared.rooms.steering.wait_for_loads().await;
     Ok(redirect(match choice.send(false, target.is_hls) {
         Some(destination) => target.at(destination, caller, None),
         None => stay(&choice).map(|()| here(&target.path, caller))?,
@@ -200,8 +200,8 @@ async fn member<'a>(
 ) -> Result<Choice<'a>, ApiError> {
     let credential = caller.credential(Protocol::http("http"));
     let action = Action::Join(Room::new(&room)?);
-    let choice = shared.streams.steer(credential, action).await?;
-    shared.streams.steering.wait_for_loads().await;
+    let choice = shared.rooms.steer(credential, action).await?;
+    shared.rooms.steering.wait_for_loads().await;
     Ok(choice)
 }
 

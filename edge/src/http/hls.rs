@@ -13,11 +13,11 @@ use axum::{
     http::{HeaderMap, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use longspan_http::gzip::SharedText;
 use longspan_media::hls::{DirectiveError, Directives, Name, SubtitleName, with_subtitles};
 use longspan_proto::ids::{Room, Stream, Track};
-use longspan_streams::{
-    Action, Permit, Protocol, Streams, gzip::SharedText, hls::PlaylistError, subscribe::WatchError,
-};
+use longspan_rooms::{Action, Permit, Protocol};
+use longspan_streams::{Streams, hls::PlaylistError, subscribe::WatchError};
 use utoipa::IntoParams;
 
 use super::{
@@ -121,6 +121,7 @@ async fn answer(
     let (streams, stream) = (&shared.streams, Stream::new(stream)?);
     let action = Action::Watch(Room::new(room)?, stream.clone());
     let permit = streams
+        .rooms
         .authorize(caller.credential(Protocol::http("hls")), action)
         .await?;
     if matches!(Name::parse(file), Some(Name::Playlist | Name::Multivariant)) {
@@ -159,7 +160,10 @@ fn at_cdn(
         return None;
     }
     let directory = track.map_or_else(String::new, |track| format!("{track}/"));
-    Some(format!("{}{directory}{file}", streams.cdn_url(permit)?))
+    Some(format!(
+        "{}{directory}{file}",
+        streams.rooms.cdn_url(permit)?
+    ))
 }
 
 /// The response with a file of the permitted stream.
@@ -225,7 +229,7 @@ pub(super) async fn serve(
     if *method == Method::HEAD {
         return Ok((headers, encoding, Body::empty()).into_response());
     }
-    let meter = streams.meter(permit)?;
+    let meter = streams.rooms.meter(permit)?;
     meter.sent(content.len());
     meter
         .log()
@@ -325,7 +329,7 @@ async fn subtitles(
             )
         }
     };
-    streams.meter(permit)?.sent(text.len());
+    streams.rooms.meter(permit)?.sent(text.len());
     let caching = caller
         .token()
         .map_or("public, max-age=1", |_| "private, no-cache");

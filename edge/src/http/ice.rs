@@ -4,7 +4,7 @@ use axum::{
     http::{HeaderName, header},
     response::AppendHeaders,
 };
-use longspan_streams::auth::Access;
+use longspan_access::auth::Access;
 use longspan_webrtc::Opened;
 
 use crate::shared::Shared;

@@ -10,13 +10,13 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use longspan_access::auth::Denied;
 use longspan_proto::ids::{self, Room, Track};
+use longspan_rooms::{Action, Protocol, metrics::rejected};
 use longspan_streams::{
-    Action, Protocol,
-    auth::Denied,
-    metrics::rejected,
     muxed::{Format, Video, Viewer},
     rare,
+    subscribe::Selection,
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -57,10 +57,13 @@ pub(super) async fn file(
     let rendition = caller.parameter("track").map(Track::new).transpose()?;
     let streams = &shared.streams;
     let permit = streams
+        .rooms
         .authorize(caller.credential(Protocol::http(format.name())), action)
         .await?;
     let body = if method == Method::HEAD {
-        streams.check_published(&permit.select(None)?).await?;
+        streams
+            .check_published(&Selection::permitted(&permit, None)?)
+            .await?;
         // An empty body would set `Content-Length: 0`.
         Body::from_stream(stream::empty::<Result<Bytes, Infallible>>())
     } else {

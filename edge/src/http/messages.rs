@@ -14,7 +14,7 @@ use axum::{
 };
 use longspan_messages::{JoinRefused, WEBSOCKET, shared_socket::SharedSocket};
 use longspan_proto::ids::Room;
-use longspan_streams::Action;
+use longspan_rooms::Action;
 
 use super::{
     caller::Caller,
@@ -41,7 +41,7 @@ pub(super) async fn open(
 ) -> Result<Response, ApiError> {
     let action = Action::Join(Room::new(&room?.0)?);
     let permit = shared
-        .streams
+        .rooms
         .authorize(caller.credential(WEBSOCKET), action)
         .await?;
     shared.streams.admit_unless_saturated(&permit)?;

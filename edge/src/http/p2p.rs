@@ -19,7 +19,8 @@ use longspan_proto::{
     control::RoomState,
     ids::{self, Stream},
 };
-use longspan_streams::{Action, Permit, Protocol, Streams, rooms::Room};
+use longspan_rooms::{Action, Permit, Protocol, Room};
+use longspan_streams::Streams;
 use longspan_tracker::{Full, IDLE_TIMEOUT, MAX_MESSAGE, Network, Swarm};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -56,10 +57,13 @@ pub(super) async fn open(
     let (Path((room, stream)), streams) = (path?, shared.streams.clone());
     let stream = Stream::new(&stream)?;
     let action = Action::Share(ids::Room::new(&room)?, stream.clone());
-    let permit = streams.authorize(caller.credential(P2P), action).await?;
+    let permit = streams
+        .rooms
+        .authorize(caller.credential(P2P), action)
+        .await?;
     let upgrade =
         upgrade.map_err(|e| ApiError::new(e.status(), "not_a_websocket", e.body_text()))?;
-    streams.admission.admit(P2P)?;
+    streams.rooms.admission.admit(P2P)?;
     let room = streams.rooms.get(&permit.access.room)?;
     let state = room.known(streams.limits.room_wait).await;
     if !state.is_some_and(|it| is_enabled(&it)) {
@@ -92,7 +96,7 @@ pub(super) fn is_enabled(state: &RoomState) -> bool {
 }
 
 fn network(shared: &Shared, peer: IpAddr, headers: &HeaderMap) -> Result<Network, ApiError> {
-    let address = shared.streams.steering.proxies.origin(peer, |header| {
+    let address = shared.rooms.steering.proxies.origin(peer, |header| {
         headers
             .get_all(header.name())
             .iter()

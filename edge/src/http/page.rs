@@ -6,8 +6,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
+use longspan_http::gzip::SharedText;
 use longspan_proto::ids::Room;
-use longspan_streams::gzip::SharedText;
 
 use super::error::{ApiError, Errors};
 

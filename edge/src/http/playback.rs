@@ -15,7 +15,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use longspan_proto::ids::{Room, Stream};
-use longspan_streams::Protocol;
+use longspan_rooms::Protocol;
 
 use super::{
     caller::Caller,
@@ -58,7 +58,10 @@ pub(super) async fn probe(
     })?;
     let credential = caller.credential(Protocol::http("probe"));
     let streams = &shared.streams;
-    let permit = streams.authorize_report(credential, room, stream).await?;
+    let permit = streams
+        .rooms
+        .authorize_report(credential, room, stream)
+        .await?;
     if size > 0 {
         let (user, mut budget) = (&permit.access, shared.probe_budget.lock());
         let tenancy = shared.streams.node.pools().tenancy();
@@ -77,7 +80,7 @@ pub(super) async fn probe(
             ));
         }
         drop(budget);
-        streams.meter(&permit)?.sent(size);
+        streams.rooms.meter(&permit)?.sent(size);
     }
     Ok(([(header::CACHE_CONTROL, "no-store")], PADDING.slice(..size)).into_response())
 }
@@ -105,12 +108,12 @@ pub(super) async fn report(
     let (room, stream) = (Room::new(&room)?, Stream::new(&stream)?);
     let credential = caller.credential(Protocol::http("http"));
     let permit = shared
-        .streams
+        .rooms
         .authorize_report(credential, room, stream)
         .await?;
     let body = body.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;
     let report = serde_json::from_slice(&body)
         .map_err(|why| ApiError::new(StatusCode::BAD_REQUEST, "bad_request", why.to_string()))?;
-    shared.streams.report_playback(permit, report);
+    shared.rooms.sessions.add_report(permit, report);
     Ok(StatusCode::NO_CONTENT)
 }

@@ -8,7 +8,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use longspan_streams::steering::is_redirect_credential;
+use longspan_access::redirect::is_redirect_credential;
 
 use super::{
     caller::Caller,

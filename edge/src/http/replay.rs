@@ -18,13 +18,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::TryStreamExt;
+use longspan_access::auth::Denied;
 use longspan_proto::{
     control::{FindRecordingsRequest, FoundRecording},
     ids::Room,
 };
 use longspan_recording::{Content, ReplayError};
 use longspan_relay::node::ClaimError;
-use longspan_streams::{Action, Protocol, auth::Denied, controller};
+use longspan_rooms::{Action, Protocol, controller};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -126,7 +127,10 @@ pub(super) async fn list(
     caller: Caller,
 ) -> Result<impl IntoResponse, ApiError> {
     let (streams, action) = (&shared.streams, Action::Replay(Room::new(&path?.0)?));
-    let permit = streams.authorize(caller.credential(REPLAY), action).await?;
+    let permit = streams
+        .rooms
+        .authorize(caller.credential(REPLAY), action)
+        .await?;
     let request = FindRecordingsRequest {
         tenant: permit.access.room.tenant.to_string(),
         room: permit.access.room.room.to_string(),
@@ -154,6 +158,7 @@ pub(super) async fn export(
 ) -> Result<Json<Recording>, ApiError> {
     let (Path((room, id)), streams) = (path?, &shared.streams);
     let access = streams
+        .rooms
         .authorize(caller.credential(REPLAY), Action::Replay(Room::new(&room)?))
         .await?
         .access;
@@ -209,15 +214,11 @@ pub(super) async fn file(
     let Path((link, file)) = path?;
     let clip = clip.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;
     let time = clip.from.unwrap_or(0)..clip.to.unwrap_or(u64::MAX);
-    shared.streams.admission.admit(REPLAY)?;
+    shared.rooms.admission.admit(REPLAY)?;
     let replay = shared.replays.get(&link, &file, time).await?;
     let room = replay.room.clone();
-    let count = move |bytes: &bytes::Bytes| {
-        shared
-            .streams
-            .rooms
-            .count_stored(&room, REPLAY.bytes, bytes.len())
-    };
+    let count =
+        move |bytes: &bytes::Bytes| shared.rooms.count_stored(&room, REPLAY.bytes, bytes.len());
     let headers = [
         (header::CONTENT_TYPE, replay.content_type.to_owned()),
         (

@@ -13,9 +13,8 @@ use axum::{
 use futures_util::{StreamExt, stream};
 use longspan_proto::ids;
 use longspan_relay::node::NodeInfo;
-use longspan_streams::{
-    Action, Permit, Protocol, drain::alternatives, rooms::Room, subscribe::WatchError,
-};
+use longspan_rooms::{Action, Permit, Protocol, Room, drain::alternatives};
+use longspan_streams::subscribe::WatchError;
 use tokio::time::sleep;
 
 use super::{
@@ -108,10 +107,10 @@ async fn open(
 ) -> Result<(Permit, Arc<Room>), ApiError> {
     let action = Action::List(ids::Room::new(&path?.0)?);
     let permit = shared
-        .streams
+        .rooms
         .authorize(caller.credential(Protocol::http("http")), action)
         .await?;
-    let room = shared.streams.rooms.get(&permit.access.room)?;
+    let room = shared.rooms.get(&permit.access.room)?;
     Ok((permit, room))
 }
 

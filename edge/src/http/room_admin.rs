@@ -13,7 +13,7 @@ use axum::{
 };
 use longspan_proto::{control::HttpRequest, ids::Room};
 use longspan_relay::node::ClaimError;
-use longspan_streams::{Action, Protocol, controller};
+use longspan_rooms::{Action, Protocol, controller};
 
 use super::{
     caller::Caller,
@@ -45,7 +45,7 @@ pub(super) async fn forward(
     let room = Room::new(path?.first().map_or("", String::as_str))?;
     let credential = caller.credential(Protocol::http("http"));
     let permit = shared
-        .streams
+        .rooms
         .authorize(credential, Action::Administer(room))
         .await?;
     let body = body.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;

@@ -7,10 +7,8 @@ use longspan_proto::{
     ids::{NodeId, Stream},
 };
 use longspan_relay::node::NodeInfo;
-use longspan_streams::{
-    registry::Watched,
-    rooms::{Origin, Room},
-};
+use longspan_rooms::{Origin, Room};
+use longspan_streams::registry::Watched;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -137,7 +135,7 @@ impl RoomInfo {
             viewers: room.viewers(),
             members: room.members(),
             metadata: room.metadata(),
-            cdn: shared.streams.sends_to_cdn(room),
+            cdn: shared.rooms.sends_to_cdn(room),
             recording: (state.control.as_ref().map(|it| it.recording.clone()))
                 .filter(|it| !it.is_empty()),
             recording_interrupted: (state.control.as_ref())

@@ -4,11 +4,13 @@ use axum::{
     extract::{FromRequestParts, Path},
     http::request::Parts,
 };
+use longspan_access::redirect::is_redirect_credential;
 use longspan_proto::ids::{Room, Stream};
-use longspan_streams::{
-    Action, Protocol, Streams,
-    steering::{Choice, Destination, is_redirect_credential},
+use longspan_rooms::{
+    Action, Protocol,
+    steering::{Choice, Destination},
 };
+use longspan_streams::Streams;
 use serde::Deserialize;
 
 use super::{caller::Caller, error::ApiError};
@@ -61,7 +63,7 @@ impl Target {
         caller: &Caller,
     ) -> Result<Choice<'a>, ApiError> {
         let credential = caller.credential(Protocol::http("http"));
-        Ok(streams.steer(credential, self.action.clone()).await?)
+        Ok(streams.rooms.steer(credential, self.action.clone()).await?)
     }
 
     /// Its URL at another edge, with a further query parameter.

@@ -7,9 +7,10 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, IntoResponseParts, Response},
 };
+use longspan_access::auth::Access;
 use longspan_media::VideoSource;
 use longspan_proto::ids::{Room, Stream};
-use longspan_streams::{Action, auth::Access};
+use longspan_rooms::Action;
 use longspan_webrtc::{
     ChangeError, Credentials, MAX_FRAGMENT, OfferError, OpenError, Opened, Server, WHEP, WHIP,
     fragment_of,
@@ -57,11 +58,11 @@ pub(super) async fn publish(
     let Path((room, stream)) = path?;
     let action = Action::Publish(Some((Room::new(&room)?, Stream::new(&stream)?)));
     let permit = shared
-        .streams
+        .rooms
         .authorize(caller.credential(WHIP), action)
         .await?;
     check_type(&headers, SDP)?;
-    shared.streams.admission.admit(WHIP)?;
+    shared.rooms.admission.admit(WHIP)?;
     let source = caller
         .parameter("content")
         .map(str::parse::<VideoSource>)
@@ -103,7 +104,7 @@ pub(super) async fn play(
     let Path((room, stream)) = path?;
     let action = Action::Watch(Room::new(&room)?, Stream::new(&stream)?);
     let permit = shared
-        .streams
+        .rooms
         .authorize(caller.credential(WHEP), action)
         .await?;
     check_type(&headers, SDP)?;

@@ -61,7 +61,7 @@ impl<S> WriteTimeout<S> {
         match self.timer.as_mut().poll(context) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(()) => {
-                longspan_streams::metrics::rejected("stalled");
+                longspan_rooms::metrics::rejected("stalled");
                 let why = format!("the client accepted no data for {:?}", self.limit);
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)))
             }

@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use longspan_http::gzip::SharedText;
 use longspan_media::{
     Catalog, Kind,
     captions::Caption,
@@ -15,6 +16,7 @@ use longspan_media::{
     },
 };
 use longspan_proto::{ids::Track, time::Time};
+use longspan_rooms::{Permit, clock::Clock, metrics::rejected};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, SemaphorePermit, watch},
@@ -22,11 +24,8 @@ use tokio::{
 };
 
 use crate::{
-    clock::Clock,
     digests::Digests,
-    gzip::SharedText,
-    metrics::{dropped_by_feed, rejected},
-    permit::Permit,
+    metrics::dropped_by_feed,
     registry::{Feed, FeedRef},
     streams::Streams,
     subscribe::{Event, Reader, Selection, StartAt, WatchError},
@@ -168,10 +167,12 @@ impl Streams {
         let selection = select(permit, rendition)?;
         let known = match self.registry.get::<HlsFeed>(&selection) {
             // All edges give a segment the same number, so a player notices nothing when it is sent to another one.
-            Some(feed) if !feed.has_ended() && !self.admission.hands_over() => return Ok(feed),
+            Some(feed) if !feed.has_ended() && !self.rooms.admission.hands_over() => {
+                return Ok(feed);
+            }
             known => known,
         };
-        self.admission.admit(permit.protocol)?;
+        self.rooms.admission.admit(permit.protocol)?;
         match self.check_published(&selection).await {
             Ok(()) => self.feed(&selection, self.limits.hls_linger, || {
                 HlsFeed::new(self.clock)
@@ -196,7 +197,7 @@ impl Streams {
 fn select(permit: &Permit, rendition: Option<Track>) -> Result<Selection, WatchError> {
     Ok(Selection {
         audio_alone: true,
-        ..permit.select(rendition)?
+        ..Selection::permitted(permit, rendition)?
     })
 }
 

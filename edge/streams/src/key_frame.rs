@@ -7,8 +7,7 @@ use longspan_proto::{
     wire::call::{Open, Verb},
 };
 use longspan_relay::node::{Call, CallError, Handle, IncomingCall};
-
-use crate::rooms::Origin;
+use longspan_rooms::Origin;
 
 /// Asks the publisher's edge.
 pub(crate) async fn request(

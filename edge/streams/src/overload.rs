@@ -5,14 +5,17 @@
 
 use std::sync::Arc;
 
+use longspan_access::auth::Denied;
+use longspan_proto::control::EdgeLoad;
 use longspan_relay::forward::Headroom;
+use longspan_rooms::Permit;
 
-use crate::{auth::Denied, permit::Permit, streams::Streams};
+use crate::streams::Streams;
 
 impl Streams {
     /// Takes the result of a measurement of the CPU. Viewers that it disconnects are redirected when they reconnect.
     pub fn set_headroom(&self, headroom: Headroom) {
-        let viewers = || self.viewers.used() + self.quality.hls_sessions();
+        let viewers = || self.viewers.used() + self.rooms.sessions.hls_sessions();
         let mut gate = self.gate.lock();
         let excess = gate.set(self.clock.now(), headroom, viewers);
         let newest = std::iter::from_fn(|| gate.take_newest());
@@ -32,7 +35,7 @@ impl Streams {
     /// Admits a request for an HLS playlist. Viewers that the edge knows from earlier requests are always admitted.
     pub fn admit_hls_viewer(&self, permit: &Permit) -> Result<(), Denied> {
         let is_admitted = !self.is_overloaded()
-            || self.quality.has_hls_session(permit)
+            || self.rooms.sessions.has_hls_session(permit)
             || self.gate.lock().admit();
         is_admitted.then_some(()).ok_or(Denied::Overloaded)
     }
@@ -48,6 +51,22 @@ impl Streams {
         }
         gate.remember(self.clock.now(), Arc::downgrade(&permit.shed));
         Ok(())
+    }
+
+    /// The load of viewers and publishers, for steering.
+    pub fn load(&self) -> EdgeLoad {
+        let (viewers, publishers) = (self.viewers.used() as u32, self.publications.count());
+        EdgeLoad {
+            sessions: viewers + publishers as u32,
+            viewers,
+            // Other edges, also those of older releases, then take it for full.
+            max_viewers: match self.is_overloaded() {
+                true => viewers,
+                false => self.limits.viewers as u32,
+            },
+            busy_percent: (publishers * 100 / self.limits.publishers.max(1)).min(100) as u32,
+            ..EdgeLoad::default()
+        }
     }
 
     /// Whether there is CPU time to serve an audience over WebRTC.

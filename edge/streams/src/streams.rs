@@ -1,42 +1,25 @@
-//! The state that all protocols of an edge share, and its background work.
+//! The streams of an edge, which all its protocols share, and their background work.
 
 use std::{
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
-use bytes::Bytes;
-use longspan_proto::control::{Keyring, answer::Reply, query::Request};
+use longspan_jobs::Jobs;
+use longspan_proto::control::{answer::Reply, query::Request};
 use longspan_relay::{
     forward::Gate,
     node::{Handle, Verb},
     pools::Pool,
 };
-use tokio::{
-    sync::{Mutex, watch},
-    time::{Instant, sleep, timeout},
-};
+use longspan_rooms::{Rooms, clock::Clock};
+use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    auth::{Auth, remote::Verdicts},
-    clock::Clock,
-    controller::Keys,
-    drain::Admission,
-    jobs::Jobs,
-    key_frame,
-    limits::Limits,
-    publish::Publications,
-    quality::Quality,
-    registry::Registry,
-    rooms::Rooms,
-    steering::{self, Steering},
+    key_frame, limits::Limits, publish::Publications, quality::Quality, registry::Registry,
     subscribe::CatalogCache,
-    webhook::Webhook,
 };
-
-/// How often unused rooms are removed.
-const SWEEP: Duration = Duration::from_secs(1);
 
 /// How long another edge may take to send a key frame request.
 const KEY_FRAME_CALL: Duration = Duration::from_secs(2);
@@ -44,45 +27,22 @@ const KEY_FRAME_CALL: Duration = Duration::from_secs(2);
 /// How long viewers have to request again after a handover has ended their stream. They are redirected then.
 const REDIRECTS: Duration = Duration::from_secs(1);
 
-/// Sends an encoded envelope to its recipient, and returns the number of its connections.
-pub type SendDirect = Box<dyn Fn(Bytes) -> u32 + Send + Sync>;
-
 /// The streams of one edge. See the [crate](crate).
 pub struct Streams {
     /// The embedded forwarding node.
     pub node: Handle,
-    /// Checks tokens.
-    pub auth: Auth,
-    /// The keys that the controllers have sent.
-    pub keys: Keys,
-    /// Calls the application.
-    pub webhook: Webhook,
     /// Limits and timeouts.
     pub limits: Limits,
-    /// The rooms in use.
-    pub rooms: Rooms,
-    /// The telemetry of sessions.
-    pub quality: Quality,
-    /// Whether the edge is draining or stopping.
-    pub admission: Admission,
-    /// Chooses edges for users.
-    pub steering: Steering,
+    /// The rooms in use, which admit publishers and viewers.
+    pub rooms: Arc<Rooms>,
     /// What the controller has assigned to this edge.
     pub jobs: Jobs,
-    /// All tasks that the edge waits for before it stops its node.
+    /// [`Rooms::tasks`].
     pub tasks: TaskTracker,
-    /// Clients that reconnect to another edge on request. A handover waits for their tokens to be dropped.
-    pub movable: TaskTracker,
-    /// Cancelled when the edge stops.
+    /// [`Rooms::stop`].
     pub stop: CancellationToken,
-    /// Takes the controller's messages for single members.
-    pub direct: OnceLock<SendDirect>,
+    pub(crate) quality: Quality,
     pub(crate) clock: Clock,
-    /// The controllers' keys, which [`Streams::auth`] takes before it checks a token.
-    pub(crate) keyring: parking_lot::Mutex<watch::Receiver<Option<Arc<Keyring>>>>,
-    /// When the controller last fetched the key sets for this edge.
-    pub(crate) keys_refreshed: Mutex<Option<Instant>>,
-    pub(crate) verdicts: Verdicts,
     pub(crate) publications: Arc<Publications>,
     pub(crate) registry: Registry,
     pub(crate) catalogs: CatalogCache,
@@ -93,32 +53,16 @@ pub struct Streams {
 
 impl Streams {
     /// Nothing happens in the background until [`run`](Streams::run).
-    pub fn new(
-        node: Handle,
-        auth: Auth,
-        webhook: Webhook,
-        limits: Limits,
-        steering: steering::Config,
-    ) -> Streams {
+    pub fn new(rooms: Arc<Rooms>, limits: Limits) -> Streams {
         crate::metrics::describe();
-        let keys = Keys::receive(&node);
+        let node = rooms.node.clone();
         Streams {
-            keyring: keys.keyring.clone().into(),
-            keys,
-            keys_refreshed: Mutex::default(),
-            verdicts: Verdicts::new(),
-            auth,
-            webhook,
             limits,
-            rooms: Rooms::new(node.clone(), limits.rooms, limits.linger),
             quality: Quality::default(),
-            admission: Admission::new(node.clone()),
-            steering: Steering::new(node.clone(), steering),
             jobs: Jobs::default(),
-            tasks: TaskTracker::new(),
-            movable: TaskTracker::new(),
-            stop: CancellationToken::new(),
-            direct: OnceLock::new(),
+            tasks: rooms.tasks.clone(),
+            stop: rooms.stop.clone(),
+            rooms,
             clock: Clock::default(),
             publications: Arc::new(Publications::new(node.pools(), &limits)),
             registry: Registry::new(node.pools().add("watched streams", limits.streams)),
@@ -129,14 +73,8 @@ impl Streams {
         }
     }
 
-    /// Follows drains, removes unused rooms, answers the controller and forwards key frame requests to publishers, until the edge stops.
+    /// Answers the controller and forwards key frame requests to publishers, until the edge stops.
     pub async fn run(self: Arc<Self>) {
-        let sweep = async {
-            loop {
-                sleep(SWEEP).await;
-                self.rooms.sweep(Instant::now().into_std());
-            }
-        };
         let key_frames = async {
             let mut calls = self.node.serve(Verb::KeyFrame);
             while let Some(call) = calls.recv().await {
@@ -151,26 +89,17 @@ impl Streams {
         let queries = async {
             let mut queries = self.node.queries();
             while let Some(query) = queries.recv().await {
-                query
-                    .responder
-                    .reply(match (query.request, self.direct.get()) {
-                        (Request::Direct(message), Some(send)) => Reply::Connections(send(message)),
-                        (Request::Loads(loads), _) => {
-                            self.steering.update(loads);
-                            Reply::Done(Default::default())
-                        }
-                        (Request::Jobs(jobs), _) => {
-                            let history = &self.publications.history;
-                            Reply::Jobs(self.jobs.assign(jobs, &self.tasks, history))
-                        }
-                        (request, _) => self.rooms.answer(request),
-                    });
+                query.responder.reply(match query.request {
+                    Request::Jobs(jobs) => {
+                        let published = |witness: &_| self.publications.history.report(witness);
+                        Reply::Jobs(self.jobs.assign(jobs, &self.tasks, published))
+                    }
+                    request => self.rooms.answer(request),
+                });
             }
         };
         let all = async {
             tokio::join!(
-                self.admission.follow_directory(),
-                sweep,
                 key_frames,
                 self.publications.demands.run(&self.node),
                 queries
@@ -182,14 +111,14 @@ impl Streams {
     /// For an edge that stops: waits at most `limit` until viewers, and publishers that can, have moved to other
     /// edges. Other publishers are disconnected last, so that their outage is short.
     pub async fn hand_over(&self, limit: Duration) {
-        if !self.admission.hands_over() {
+        if !self.rooms.admission.hands_over() {
             return;
         }
         let (is_watched, mut viewers) = (self.viewers.used() > 0, self.viewers.changes());
         let viewers_gone = async { drop(viewers.wait_for(|tally| tally.total() == 0).await) };
-        self.movable.close();
+        self.rooms.movable.close();
         let _ = timeout(limit, async {
-            tokio::join!(viewers_gone, self.movable.wait())
+            tokio::join!(viewers_gone, self.rooms.movable.wait())
         })
         .await;
         if is_watched {

@@ -3,17 +3,14 @@
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
+use longspan_access::auth::Verb;
 use longspan_media::{Catalog, Profile};
 use longspan_proto::ids::{RoomName, Stream, Track};
 use longspan_relay::pools::Slot;
+use longspan_rooms::{CountGuard, Permit, Room, metrics::Session};
 
 use crate::{
-    auth::Verb,
-    metrics::{Meter, Session},
-    permit::Permit,
-    quality::PlayerReport,
     registry::{Feed, FeedRef, Watched},
-    rooms::{CountGuard, Room},
     streams::Streams,
     subscribe::{Reader, Selection, StartAt, WatchError},
 };
@@ -26,13 +23,13 @@ pub struct Seat {
     _slot: Slot,
 }
 
-impl Permit {
+impl Selection {
     /// Selects the permitted stream, or one of its renditions.
-    pub fn select(&self, rendition: Option<Track>) -> Result<Selection, WatchError> {
-        let stream = self.stream(Verb::Watch)?.clone();
+    pub fn permitted(permit: &Permit, rendition: Option<Track>) -> Result<Selection, WatchError> {
+        let stream = permit.stream(Verb::Watch)?.clone();
         Ok(Selection {
             rendition,
-            ..Selection::new(self.access.room.clone(), stream)
+            ..Selection::new(permit.access.room.clone(), stream)
         })
     }
 }
@@ -93,7 +90,7 @@ impl Streams {
                     // After a panic its viewers reconnect, to a new feed.
                     _ = AssertUnwindSafe(feed.run(reader)).catch_unwind() => {}
                     () = streams.registry.remove_when_unused(&entry, linger) => {}
-                    () = streams.admission.wait_until_drain_expired() => {}
+                    () = streams.rooms.admission.wait_until_drain_expired() => {}
                     () = streams.stop.cancelled() => {}
                 }
                 // Viewers who reconnect learn from the current catalog why the feed has ended.
@@ -107,7 +104,7 @@ impl Streams {
 
     /// Admits a viewer, unless the edge is full, overloaded or going away.
     pub fn admit_viewer(&self, permit: &Permit) -> Result<Seat, WatchError> {
-        self.admission.admit(permit.protocol)?;
+        self.rooms.admission.admit(permit.protocol)?;
         let limit = self.limits.viewers;
         let slot = self.viewers.take(&permit.access.room.tenant);
         let slot = slot.ok_or(WatchError::TooManyViewers { limit })?;
@@ -115,28 +112,9 @@ impl Streams {
         let room = self.rooms.get(&permit.access.room)?;
         Ok(Seat {
             _in_room: room.viewer(),
-            session: self.session(permit, room),
+            session: self.rooms.session(permit, room),
             _slot: slot,
         })
-    }
-
-    /// Starts counting a session in `room`.
-    pub fn session(&self, permit: &Permit, room: Arc<Room>) -> Session {
-        Session::new(&self.quality, permit, room)
-    }
-
-    /// Records the report of a viewer.
-    pub fn report_playback(&self, permit: Permit, report: PlayerReport) {
-        self.quality.add_report(permit, report);
-    }
-
-    /// Counts the bytes of a user that has no session of its own.
-    pub fn meter(&self, permit: &Permit) -> Result<Meter, WatchError> {
-        Ok(Meter::new(
-            &self.quality,
-            permit,
-            self.rooms.get(&permit.access.room)?,
-        ))
     }
 
     /// Checks that the selected stream is published, with the selected rendition. Any rendition is accepted while

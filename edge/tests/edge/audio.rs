@@ -2,6 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
+use longspan_access::auth::Verb;
 use longspan_edge::Limits;
 use longspan_media::{
     AudioCodec, Codec, Content, Kind, Packet, Sample,
@@ -12,11 +13,8 @@ use longspan_proto::{
     wire::Start,
 };
 use longspan_relay::{forward::LocalEvent, node::Subscription};
-use longspan_streams::{
-    Permit, Protocol,
-    auth::Verb,
-    publish::{Options, Publisher},
-};
+use longspan_rooms::{Permit, Protocol};
+use longspan_streams::publish::{Options, Publisher};
 use opus::{Application, Channels, Decoder as OpusDecoder, Encoder as OpusEncoder};
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until, timeout};

@@ -3,9 +3,11 @@
 use std::{collections::BTreeSet, net::IpAddr, time::Instant};
 
 use futures_util::future::join_all;
+use longspan_access::auth::Access;
 use longspan_media::VideoSource;
 use longspan_proto::ids::{Room, Stream};
-use longspan_streams::{Action, Credential, Permit, auth::Access, publish::Refused};
+use longspan_rooms::{Action, Credential, Permit};
+use longspan_streams::publish::Refused;
 
 use crate::{
     WHEP, WHIP,
@@ -162,12 +164,16 @@ impl Server {
             address: client.address,
             protocol,
         };
-        let permit = self.streams.authorize(credential, action).await?;
+        let permit = self.streams.rooms.authorize(credential, action).await?;
         let user = permit.access.clone();
         let admitted = match wanted.role {
             Role::Watch(view) => Admitted::Viewer(Box::new(self.admit_viewer(permit)?), view),
             Role::Publish(source) => {
-                self.streams.admission.admit(WHIP).map_err(Refused::from)?;
+                self.streams
+                    .rooms
+                    .admission
+                    .admit(WHIP)
+                    .map_err(Refused::from)?;
                 Admitted::Publisher(Box::new(permit), source)
             }
         };

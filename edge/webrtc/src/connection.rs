@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use longspan_streams::metrics::Meter;
+use longspan_rooms::metrics::Meter;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 

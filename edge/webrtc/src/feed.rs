@@ -12,11 +12,14 @@ use std::{
 };
 
 use longspan_media::Kind;
+use longspan_rooms::{
+    clock::{Clock, sleep_until_some},
+    metrics::rejected,
+    sessions::SessionLog,
+};
 use longspan_streams::{
     Seat,
-    clock::{Clock, sleep_until_some},
-    metrics::{dropped, rejected},
-    quality::SessionLog,
+    metrics::dropped,
     registry::{Feed, FeedRef},
     subscribe::{Event, Layers, Reader},
 };

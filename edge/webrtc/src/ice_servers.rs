@@ -7,7 +7,7 @@ use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
-use longspan_streams::auth::Access;
+use longspan_access::auth::Access;
 
 /// How long credentials from a shared secret allow new allocations. The edge cannot revoke them.
 const VALIDITY: Duration = Duration::from_secs(3_600);

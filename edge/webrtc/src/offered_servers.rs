@@ -1,7 +1,7 @@
 //! The STUN and TURN servers that an edge offers to its clients.
 
+use longspan_access::auth::Access;
 use longspan_clock::unix_seconds;
-use longspan_streams::auth::Access;
 
 use crate::{
     ice_servers::{ExternalServers, IceServer},

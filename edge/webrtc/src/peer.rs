@@ -9,7 +9,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use longspan_streams::{Permit, publish::End};
+use longspan_rooms::Permit;
+use longspan_streams::publish::End;
 use parking_lot::Mutex;
 use str0m::change::{SdpAnswer, SdpOffer};
 use tokio::sync::{mpsc, watch};
@@ -81,7 +82,7 @@ impl Server {
         let name = credentials.ufrag.clone();
         let rtc = offer::unnegotiated(credentials, &self.candidates, now);
         let (events, received) = mpsc::channel(MAX_EVENTS);
-        let meter = self.streams.meter(permit)?;
+        let meter = self.streams.rooms.meter(permit)?;
         let entry = Entry {
             session: Session::of_peer(rtc, self.candidates.clone(), labels, now),
             connecting,

@@ -3,7 +3,8 @@
 use std::time::Instant;
 
 use longspan_media::{Kind, VideoConfig, h264, vp8};
-use longspan_streams::metrics::{dropped, rejected};
+use longspan_rooms::metrics::rejected;
+use longspan_streams::metrics::dropped;
 use str0m::{
     Rtc,
     format::Codec,

@@ -11,10 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use longspan_access::auth::Denied;
 use longspan_proto::{features::TRANSCODING, wire::Role};
-use longspan_streams::{
-    Streams, auth::Denied, metrics, pools::Pool, publish::Refused, subscribe::WatchError,
-};
+use longspan_rooms::{TooMany, metrics, pools::Pool};
+use longspan_streams::{Streams, publish::Refused, subscribe::WatchError};
 use longspan_task::essential;
 use parking_lot::Mutex;
 use rand::distr::{Alphanumeric, SampleString};
@@ -97,6 +97,12 @@ pub enum OpenError {
     /// WebRTC players cannot decode the stream.
     #[error("{0}")]
     Unplayable(String),
+}
+
+impl From<TooMany> for OpenError {
+    fn from(error: TooMany) -> OpenError {
+        WatchError::from(error).into()
+    }
 }
 
 /// Why a session cannot be changed.
@@ -187,7 +193,7 @@ impl Server {
     pub async fn run(self: Arc<Self>) {
         // WebRTC has no redirect: clients move when their session is closed.
         let hand_over = async {
-            self.streams.admission.wait_for_handover().await;
+            self.streams.rooms.admission.wait_for_handover().await;
             sleep(LEAVE).await;
             for worker in &self.workers {
                 let _ = worker.send(Command::CloseAll).await;

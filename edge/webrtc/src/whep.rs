@@ -1,9 +1,12 @@
 //! Sends a stream to a WebRTC client.
 
 use longspan_media::AudioCodec;
-use longspan_streams::{
-    Permit, Protocol, Seat,
+use longspan_rooms::{
+    Permit, Protocol,
     metrics::{Meter, rejected},
+};
+use longspan_streams::{
+    Seat,
     subscribe::{Selection, WatchError},
 };
 use tokio::task::JoinHandle;
@@ -56,7 +59,7 @@ impl Server {
     pub(crate) fn admit_viewer(&self, permit: Permit) -> Result<Admitted, OpenError> {
         Ok(Admitted {
             seat: self.streams.admit_viewer(&permit)?,
-            meter: self.streams.meter(&permit)?,
+            meter: self.streams.rooms.meter(&permit)?,
             permit,
         })
     }
@@ -79,7 +82,7 @@ impl Server {
             audio: Some(AudioCodec::Opus),
             player,
             waits: true,
-            ..permit.select(None)?
+            ..Selection::permitted(&permit, None)?
         };
         let room = streams
             .rooms

@@ -6,11 +6,8 @@ use bytes::Bytes;
 use longspan_media::{
     AudioCodec, Codec, Content, Kind, Packet, VideoCodec, VideoSource, h264::AccessUnit, vp8,
 };
-use longspan_streams::{
-    Permit, Protocol,
-    metrics::rejected,
-    publish::{Admitted, End, Options, Publisher},
-};
+use longspan_rooms::{Permit, Protocol, metrics::rejected};
+use longspan_streams::publish::{Admitted, End, Options, Publisher};
 use str0m::media::MediaTime;
 use tokio::{sync::mpsc, task::JoinHandle};
 
@@ -71,7 +68,7 @@ impl Server {
             source: publishing.source,
             overlap: OVERLAP,
         };
-        let meter = self.streams.meter(&permit)?;
+        let meter = self.streams.rooms.meter(&permit)?;
         let admitted = self.streams.admit_publisher(permit, options).await?;
         let (frames, media) = mpsc::channel(MAX_WAITING);
         let mut receiver = Receiver::new(lines, frames);

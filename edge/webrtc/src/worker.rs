@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_streams::{
+use longspan_rooms::{
     clock::sleep_until_some,
     metrics::{Meter, rejected},
 };
@@ -71,7 +71,7 @@ type Work = Box<dyn FnOnce(&mut Session, Instant, &mut Outbox) + Send>;
 pub(super) struct Entry {
     pub(super) session: Session,
     /// Until the client has connected.
-    pub(super) connecting: Option<longspan_streams::pools::Slot>,
+    pub(super) connecting: Option<longspan_rooms::pools::Slot>,
     pub(super) owner: Option<Owner>,
     /// Dropped with the session.
     pub(super) guard: Box<dyn Send>,
@@ -113,7 +113,7 @@ struct Running {
     session: Session,
     /// Its entry in `timeouts`.
     timeout: Instant,
-    connecting: Option<longspan_streams::pools::Slot>,
+    connecting: Option<longspan_rooms::pools::Slot>,
     streams: BTreeMap<StreamId, Attached>,
     owner: Option<Owner>,
     _guard: Box<dyn Send>,

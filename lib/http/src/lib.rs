@@ -1,6 +1,8 @@
 //! The HTTP/1.1 client of all roles and commands. It follows no redirects and uses no proxy.
+//! Servers compress shared responses with [`gzip`].
 
 mod connector;
+pub mod gzip;
 pub mod tls;
 
 use std::{io, time::Duration};

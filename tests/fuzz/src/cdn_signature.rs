@@ -1,7 +1,7 @@
 //! The signature in a CDN's path: only what the key has signed is accepted, in one spelling.
 
+use longspan_access::cdn_signature::Key;
 use longspan_proto::ids::{RoomName, Tenant};
-use longspan_streams::cdn_signature::Key;
 
 pub fn run(data: &[u8]) {
     let key = Key::derive(&[7; 32]).expect("a key");

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use longspan_streams::steering::{Proxies, ProxyHeader};
+use longspan_rooms::steering::{Proxies, ProxyHeader};
 
 pub fn run(data: &[u8]) {
     let (proxy, client) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));

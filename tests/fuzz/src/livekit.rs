@@ -1,8 +1,8 @@
 //! LiveKit's protocol: a client's query, its SDP and its data packets.
 
 use livekit_protocol::{ParticipantInfo, ParticipantPermission};
+use longspan_access::grants::Grants;
 use longspan_livekit::{data::Sender, join::Join, sdp};
-use longspan_streams::grants::Grants;
 
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data);

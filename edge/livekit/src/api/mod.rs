@@ -8,14 +8,16 @@ use livekit_protocol::{
     ListParticipantsResponse, ListRoomsRequest, ListRoomsResponse, RemoveParticipantResponse, Room,
     RoomParticipantIdentity, SendDataResponse, UpdateRoomMetadataRequest,
 };
+use longspan_access::auth::MAX_TOKEN;
 use longspan_proto::{
     control::{RoomServiceReply, RoomServiceRequest},
     livekit::room_sid,
 };
-use longspan_streams::{auth::MAX_TOKEN, controller};
+use longspan_rooms::controller;
+
+use crate::Service;
 
 pub use self::twirp::{Call, TwirpError};
-use crate::Service;
 
 fn unsupported(what: &str) -> TwirpError {
     TwirpError::new("unimplemented", format!("Longspan does not support {what}"))

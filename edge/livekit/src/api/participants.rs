@@ -8,11 +8,12 @@ use livekit_protocol::{
     UpdateParticipantRequest, UserPacket,
     data_packet::{Kind, Value},
 };
+use longspan_access::auth::MAX_IDENTITY;
 use longspan_proto::{
     control::{HttpRequest, RoomServiceRequest},
     ids::{NodeId, RoomName},
 };
-use longspan_streams::{auth::MAX_IDENTITY, controller, rooms::Room};
+use longspan_rooms::{Room, controller};
 use longspan_webrtc::MAX_DATA;
 use serde_json::{Value as Json, json};
 

@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use longspan_streams::metrics::rejected;
+use longspan_rooms::metrics::rejected;
 use prost::Message;
 use serde::{Serialize, de::DeserializeOwned};
 

@@ -20,14 +20,13 @@ use livekit_protocol::{
     RegionSettings, SignalResponse, SubscriptionPermission, leave_request::Action as Next,
     participant_info::State, signal_response::Message as Response,
 };
-use longspan_streams::{
-    Permit, RightsWatch,
-    auth::Denied,
+use longspan_access::auth::Denied;
+use longspan_rooms::{
+    CountGuard, Permit, RightsWatch, Room,
     clock::sleep_until_some,
     drain::AdmissionState,
     metrics::{self, rejected},
     pools::Slot,
-    rooms::{CountGuard, Room},
 };
 use longspan_webrtc::{Peer, PeerEvent};
 use prost::Message;
@@ -172,7 +171,7 @@ async fn next<T>(queue: Option<&mut mpsc::Receiver<T>>) -> Option<T> {
 
 impl Session {
     pub(crate) async fn run(mut self, socket: Socket) {
-        let _movable = self.service.streams.movable.token();
+        let _movable = self.service.streams.rooms.movable.token();
         self.socket = Some(socket);
         let Err(end) = self.serve().await;
         let (End::Gone(slug) | End::Leave(_, _, slug)) = end;
@@ -189,6 +188,7 @@ impl Session {
         let others = self
             .service
             .streams
+            .rooms
             .admission
             .alternatives()
             .into_iter()
@@ -341,7 +341,7 @@ fn too_slow() -> End {
 
 /// Completes when a client is to move: at once if another edge can take it, else at the drain's deadline.
 async fn drained(service: Arc<Service>, place: u32) {
-    let admission = &service.streams.admission;
+    let admission = &service.streams.rooms.admission;
     loop {
         admission.wait_until_closed().await;
         sleep(PER_PARTICIPANT * place).await;

@@ -11,7 +11,7 @@ use livekit_protocol::{
     signal_response::Message as Response,
 };
 use longspan_clock::{unix_ms, unix_seconds};
-use longspan_streams::Permit;
+use longspan_rooms::Permit;
 use longspan_webrtc::{Labels, Server};
 use rand::distr::{Alphanumeric, SampleString};
 use tokio::time::timeout;
@@ -136,7 +136,7 @@ impl Session {
             seat: seat.ok_or(Refusal::Full(MAX_PARTICIPANTS))?,
             service: service.clone(),
             rights,
-            meter: streams.session(&permit, room.clone()),
+            meter: streams.rooms.session(&permit, room.clone()),
             request: Some(join.request),
             socket: None,
             heard: now,
@@ -272,7 +272,7 @@ impl Session {
             profile: profile.cloned(),
         };
         let json = serde_json::to_string(&self.ticket).unwrap_or_default();
-        if let Some(token) = streams.steering.seal_session(json, TOKEN_LIFETIME) {
+        if let Some(token) = streams.rooms.steering.seal_session(json, TOKEN_LIFETIME) {
             self.refreshed = Some(Instant::now());
             self.send(Response::RefreshToken(token));
         }

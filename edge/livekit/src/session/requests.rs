@@ -14,7 +14,7 @@ use livekit_protocol::{
 };
 use longspan_clock::unix_ms;
 use longspan_media::Kind;
-use longspan_streams::metrics::rejected;
+use longspan_rooms::metrics::rejected;
 use prost::Message;
 
 use super::{End, Session, opening::new_sid};

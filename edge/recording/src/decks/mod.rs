@@ -16,7 +16,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt, TryStreamExt, stream, stream::BoxStream};
+use futures_util::{
+    FutureExt, StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use longspan_proto::{
     control::{Deck, DecksReply, DecksRequest, decks_request::Action},
     deck::{self, MAX_BYTES, MAX_PAGES, MAX_TITLE},
@@ -27,19 +30,21 @@ use longspan_relay::{
     node::IncomingCall,
     pools::{Pool, Pools},
 };
-use longspan_streams::{Streams, controller};
+use longspan_rooms::controller;
+use longspan_streams::Streams;
 use tokio::{
     sync::{Mutex, OnceCell},
     time::{Instant, sleep, timeout},
 };
 
-pub use self::{
-    error::DeckError,
-    image::{Format, MAX_IMAGE_BYTES},
-};
 use crate::{
     recent::Recent,
     storage::{Storage, StoreError, Stores},
+};
+
+pub use self::{
+    error::DeckError,
+    image::{Format, MAX_IMAGE_BYTES},
 };
 
 /// The controller is asked again where a deck is after this time, and may take that long if the edge knows it already.

@@ -17,6 +17,8 @@ use std::{
 };
 
 use futures_util::{FutureExt, Stream, StreamExt, stream};
+use longspan_access::auth::Verb;
+use longspan_jobs::Job;
 use longspan_proto::{
     allow_list::AllowList,
     backoff::Backoff,
@@ -24,10 +26,9 @@ use longspan_proto::{
     destination::Destination,
     ids::{NameError, RoomName},
 };
+use longspan_rooms::{Permit, Protocol};
 use longspan_streams::{
-    Permit, Protocol, Streams,
-    auth::Verb,
-    jobs::Job,
+    Streams,
     muxed::{Format, Frame, Video, Viewer},
     subscribe::WatchError,
 };
@@ -268,7 +269,8 @@ impl Push {
     /// Asks for another edge while this one drains or has no relay. The push continues until it is withdrawn.
     async fn report_health(&self) -> End {
         loop {
-            let is_healthy = self.streams.admission.is_open() && self.streams.node.ready().is_ok();
+            let is_healthy =
+                self.streams.rooms.admission.is_open() && self.streams.node.ready().is_ok();
             self.job.update(|it| it.is_failing = !is_healthy);
             sleep(INTERVAL).await;
         }

@@ -4,10 +4,10 @@ use std::{fmt::Display, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration
 
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
+use longspan_access::auth::Denied;
 use longspan_proto::ids::{Room, Stream};
-use longspan_streams::{
-    Action, Credential, Permit, Protocol, Streams, auth::Denied, metrics::rejected, pools::Slot,
-};
+use longspan_rooms::{Action, Credential, Permit, Protocol, metrics::rejected, pools::Slot};
+use longspan_streams::Streams;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::timeout,
@@ -122,7 +122,7 @@ impl Connection {
             protocol,
             connection: Some(&self.slot),
         };
-        self.streams.authorize(credential, action).await
+        self.streams.rooms.authorize(credential, action).await
     }
 
     /// Sends the client the reason for which it is disconnected.
@@ -143,10 +143,10 @@ impl Connection {
     /// do that.
     pub(super) fn elsewhere(&mut self) -> impl Future<Output = String> + use<> {
         let (streams, can_reconnect) = (self.streams.clone(), self.session.can_reconnect());
-        self._movable = can_reconnect.then(|| streams.movable.token());
+        self._movable = can_reconnect.then(|| streams.rooms.movable.token());
         async move {
             match can_reconnect {
-                true => streams.admission.wait_for_alternative(RTMP).await,
+                true => streams.rooms.admission.wait_for_alternative(RTMP).await,
                 false => std::future::pending().await,
             }
         }

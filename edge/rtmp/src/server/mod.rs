@@ -9,7 +9,8 @@ mod status_code;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use longspan_streams::{Streams, drain::EVICTION_DELAY, metrics::rejected, rare};
+use longspan_rooms::{drain::EVICTION_DELAY, metrics::rejected};
+use longspan_streams::{Streams, rare};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::timeout,
@@ -29,7 +30,7 @@ pub async fn serve(
     streams: Arc<Streams>,
     socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     peer: SocketAddr,
-    slot: longspan_streams::pools::Slot,
+    slot: longspan_rooms::pools::Slot,
 ) {
     match run(Connection::new(streams, Box::new(socket), peer, slot)).await {
         Ok(()) => tracing::debug!(%peer, "RTMP connection ended"),
@@ -56,7 +57,7 @@ async fn run(mut connection: Connection) -> Result<(), Closed> {
         Ok(Ok(Some(Request::Publish(target)))) => Box::pin(connection.publish(target)).await,
         Ok(Ok(Some(Request::Play(target)))) => tokio::select! {
             result = connection.play(target) => result,
-            () = rare(streams.admission.wait_for_eviction()) => Err(Closed::Stalled(EVICTION_DELAY)),
+            () = rare(streams.rooms.admission.wait_for_eviction()) => Err(Closed::Stalled(EVICTION_DELAY)),
         },
     };
     if !matches!(result, Err(Closed::Io(_) | Closed::Stalled(_))) {

@@ -5,11 +5,11 @@ use std::{pin::pin, sync::Arc};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use longspan_media::{Profile, VideoCodec, flv};
+use longspan_rooms::{Action, Permit};
 use longspan_streams::{
-    Action, Permit,
     muxed::{Batch, Format, Frame, Header, Video, Viewer},
     rare,
-    subscribe::WatchError,
+    subscribe::{Selection, WatchError},
 };
 
 use super::{
@@ -92,7 +92,7 @@ impl Connection {
             .video_codec()
             .is_none_or(|codec| self.session.plays(codec))
             || streams
-                .check_published(&permit.select(compatible.clone())?)
+                .check_published(&Selection::permitted(permit, compatible.clone())?)
                 .await
                 .is_err()
         {

@@ -4,13 +4,10 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use longspan_access::auth::Denied;
 use longspan_media::{Kind, VideoSource, flv::Demuxer};
-use longspan_streams::{
-    Action, Protocol,
-    auth::Denied,
-    metrics::rejected,
-    publish::{End, MediaError, Options, Publisher, Refused},
-};
+use longspan_rooms::{Action, Protocol, metrics::rejected};
+use longspan_streams::publish::{End, MediaError, Options, Publisher, Refused};
 
 use super::{
     closed::Closed,

@@ -4,12 +4,12 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use longspan_media::{AudioCodec, Catalog, Interleaver, Kind, opus};
+use longspan_rooms::clock::{Clock, sleep_until_some};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{coalescing::Coalescing, format::Format, muxing::Muxing, shared_ring::SharedRing};
 use crate::{
-    clock::{Clock, sleep_until_some},
     metrics::dropped_by_feed,
     registry::Feed,
     streams::Streams,
@@ -102,7 +102,7 @@ impl MuxedFeed {
 impl Feed for MuxedFeed {
     /// In a handover the stream ends before its next key frame, with which another edge starts for these viewers.
     async fn run(&self, mut reader: Reader) {
-        let mut handover = pin!(self.streams.admission.wait_for_handover().fuse());
+        let mut handover = pin!(self.streams.rooms.admission.wait_for_handover().fuse());
         let mut prune = interval(PRUNE);
         prune.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut fill = interval(FILL);

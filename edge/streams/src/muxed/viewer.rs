@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use longspan_media::{VideoCodec, hls::AUDIO_ONLY};
 use longspan_proto::ids::Track;
+use longspan_rooms::{Permit, clock::Clock, sessions};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -19,8 +20,11 @@ use super::{
     shared_ring::{SharedRing, Tail},
 };
 use crate::{
-    clock::Clock, permit::Permit, quality, registry::FeedRef, streams::Streams,
-    subscribe::WatchError, watch::Seat,
+    metrics::dropped,
+    registry::FeedRef,
+    streams::Streams,
+    subscribe::{Selection, WatchError},
+    watch::Seat,
 };
 
 /// How much longer than other requests a viewer waits for its room's state. That covers a controller failover, because
@@ -60,7 +64,7 @@ impl Streams {
         format: Format,
         video: Video,
     ) -> Result<Viewer, WatchError> {
-        let mut selection = permit.select(rendition)?;
+        let mut selection = Selection::permitted(permit, rendition)?;
         if format == Format::Mp4WithOpus {
             selection.audio = None;
         }
@@ -81,7 +85,7 @@ impl Streams {
         };
         let mut viewer = Viewer {
             clock: self.clock,
-            log_offset_ms: quality::now_ms().wrapping_sub(self.clock.now().as_micros() / 1_000),
+            log_offset_ms: sessions::now_ms().wrapping_sub(self.clock.now().as_micros() / 1_000),
             delivery: Delivery::new(self.clock.now(), &ring, format, video, self.limits.ring.lag),
             rendition: selection.rendition.clone(),
             tail: ring.tail(),
@@ -226,7 +230,10 @@ impl Viewer {
                     self.seat.session.video_paused();
                 }
             }
-            self.seat.session.skipped(skipped);
+            if skipped > 0 {
+                dropped("viewer_lag", skipped);
+                self.seat.session.log().dropped(skipped);
+            }
             self.skipped += skipped;
             let now_ms = (now.as_micros() / 1_000).wrapping_add(self.log_offset_ms);
             let log = self.seat.session.log();

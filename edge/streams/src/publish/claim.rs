@@ -9,6 +9,7 @@ use longspan_proto::{
     ids::{Generation, RoomName, Stream},
 };
 use longspan_relay::node::FORGOTTEN_AFTER;
+use longspan_rooms::{Room, clock::sleep_until_some, origin};
 use tokio::{
     sync::watch,
     task::JoinHandle,
@@ -19,11 +20,7 @@ use super::{
     error::{End, Refused},
     generation::PublishedGeneration,
 };
-use crate::{
-    clock::sleep_until_some,
-    rooms::{Room, origin},
-    streams::Streams,
-};
+use crate::streams::Streams;
 
 /// How long releasing a claim may take. After that the claim ends with the node's lease.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);

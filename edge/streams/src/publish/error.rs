@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use longspan_access::auth::Denied;
 use longspan_media::{CatalogError, IngestError, PayloadError, flv::BodyError};
 use longspan_proto::ids::Generation;
-
-use crate::{auth::Denied, drain::GoingAway, rooms::TooMany};
+use longspan_rooms::{TooMany, drain::GoingAway};
 
 /// Why a stream cannot be claimed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

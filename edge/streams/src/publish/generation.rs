@@ -12,6 +12,7 @@ use longspan_proto::{
     wire::{Flags, Frame, Priority},
 };
 use longspan_relay::node::{ClaimError, Handle, Publisher};
+use longspan_rooms::Room;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -24,7 +25,7 @@ use super::{
     renditions::Renditions,
     slots::Applicant,
 };
-use crate::{rooms::Room, transcoding::TranscodedRenditions};
+use crate::transcoding::TranscodedRenditions;
 
 /// How long a controller may take to answer a claim. The node tries the others meanwhile.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);

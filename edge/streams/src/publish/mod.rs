@@ -11,7 +11,6 @@ mod renditions;
 mod slots;
 mod takeover;
 
-pub(crate) use self::history::History;
 pub(crate) use self::publications::Publications;
 pub use self::{
     error::{End, MediaError, Refused},

@@ -3,9 +3,11 @@
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use longspan_access::{auth::Verb, stream_key};
 use longspan_clock::unix_micros;
 use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
 use longspan_proto::ids::Generation;
+use longspan_rooms::{OnAir, Permit, RightsWatch, clock::sleep_until_some, metrics::Session};
 use tokio::{
     sync::Notify,
     time::{Instant, Sleep, sleep},
@@ -15,15 +17,7 @@ use super::{
     claim::Claim,
     error::{End, MediaError, Refused},
 };
-use crate::{
-    auth::Verb,
-    clock::sleep_until_some,
-    metrics::{Session, dropped},
-    permit::{Permit, RightsWatch},
-    rooms::OnAir,
-    stream_key,
-    streams::Streams,
-};
+use crate::{metrics::dropped, streams::Streams};
 
 /// What differs between publishers.
 #[derive(Debug, Clone, Copy, Default)]
@@ -73,7 +67,7 @@ impl Streams {
         options: Options,
     ) -> Result<Publisher, Refused> {
         let (stream, protocol) = (permit.stream(Verb::Publish)?, permit.protocol);
-        self.admission.admit(protocol)?;
+        self.rooms.admission.admit(protocol)?;
         self.admit_unless_saturated(&permit)?;
         let room = self.rooms.get(&permit.access.room)?;
         let identity = permit.access.identity.clone();
@@ -92,7 +86,7 @@ impl Streams {
             ingest.set_queueing();
         }
         Ok(Publisher {
-            on_air: OnAir::new(self.clone(), room.clone(), stream.clone(), &permit),
+            on_air: OnAir::new(self.rooms.clone(), room.clone(), stream.clone(), &permit),
             claim,
             ingest,
             rights: permit.rights(),
@@ -101,7 +95,7 @@ impl Streams {
             blanked: BTreeSet::new(),
             overlap: options.overlap,
             leaving: None,
-            session: self.session(&permit, room),
+            session: self.rooms.session(&permit, room),
             withdrawn: withdrawn(self.clone(), permit).boxed(),
             idle_limit: self.limits.publisher_idle,
             last_received: Instant::now(),
@@ -119,7 +113,7 @@ async fn withdrawn(streams: Arc<Streams>, permit: Permit) -> End {
         denied = permit.ended() => End::Denied(denied),
         Some(why) = revoked => End::Revoked(why),
         () = streams.stop.cancelled() => End::Stopping,
-        () = streams.admission.wait_until_revoked() => End::Stopping,
+        () = streams.rooms.admission.wait_until_revoked() => End::Stopping,
     }
 }
 

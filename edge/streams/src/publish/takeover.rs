@@ -3,13 +3,15 @@
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_access::auth::Verb;
+use longspan_rooms::{Permit, origin};
 use tokio::time::timeout;
 
 use super::{
     error::{End, Refused},
     publisher::{Options, Publisher},
 };
-use crate::{auth::Verb, key_frame, permit::Permit, rooms::origin, streams::Streams};
+use crate::{key_frame, streams::Streams};
 
 /// How long the publisher's edge may take to confirm its identity: two round trips between continents. One that takes
 /// longer has probably failed, so there is no publisher to protect.
@@ -42,7 +44,7 @@ impl Streams {
             let publisher = self.publish(permit, options).await?;
             return Ok(Admitted::Claimed(Box::new(publisher)));
         }
-        self.admission.admit(permit.protocol)?;
+        self.rooms.admission.admit(permit.protocol)?;
         self.admit_unless_saturated(&permit)?;
         drop(self.publications.reserve(&permit.access.room.tenant)?);
         Ok(Admitted::Takeover(Box::new(Takeover {

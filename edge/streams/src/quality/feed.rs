@@ -8,10 +8,11 @@ use longspan_proto::{
     time::Time,
 };
 use longspan_relay::forward::{LocalEvent, Punctuality};
+use longspan_rooms::sessions::now_ms;
 use longspan_telemetry::{Feed, Stalls};
 use parking_lot::Mutex;
 
-use super::{now_ms, pauses::Pauses};
+use super::pauses::Pauses;
 
 pub(crate) struct FeedLog {
     pub(super) room: RoomName,

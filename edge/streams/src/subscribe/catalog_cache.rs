@@ -8,10 +8,9 @@ use longspan_proto::{
     wire::Start,
 };
 use longspan_relay::{forward::LocalEvent, node::Handle};
+use longspan_rooms::Origin;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-
-use crate::rooms::Origin;
 
 /// How long to wait for a catalog: enough for the longest path and a lost packet.
 const TIMEOUT: Duration = Duration::from_secs(1);

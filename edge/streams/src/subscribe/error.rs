@@ -1,8 +1,8 @@
 //! Why a viewer is rejected.
 
+use longspan_access::auth::Denied;
 use longspan_proto::ids::{RoomName, Stream};
-
-use crate::{auth::Denied, drain::GoingAway, rooms::TooMany};
+use longspan_rooms::{TooMany, drain::GoingAway};
 
 /// Why a stream cannot be watched.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

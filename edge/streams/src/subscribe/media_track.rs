@@ -8,12 +8,12 @@ use longspan_proto::{
     wire::EndReason,
 };
 use longspan_relay::{forward::LocalEvent, node::Handle};
+use longspan_rooms::Origin;
 
 use super::{lateness::Lateness, subscription::TrackSubscription};
 use crate::{
     metrics::dropped,
     quality::{FeedLog, TrackLog},
-    rooms::Origin,
 };
 
 /// The most unfinished groups that are remembered. When full, the oldest is forgotten.

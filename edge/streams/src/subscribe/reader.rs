@@ -8,6 +8,7 @@ use longspan_proto::{
     ids::{Generation, NodeId, Track},
 };
 use longspan_relay::node::Handle;
+use longspan_rooms::{Arrivals, Origin, Room, clock::sleep_until_some, origin};
 use longspan_telemetry::{STALL_MS, STILL_STALL_MS};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
@@ -17,12 +18,7 @@ use super::{
     selection::{Layers, Selection, StartAt},
     source::{Source, SourceEvent},
 };
-use crate::{
-    clock::sleep_until_some,
-    key_frame,
-    quality::FeedLog,
-    rooms::{Arrivals, Origin, Room, origin},
-};
+use crate::{key_frame, quality::FeedLog};
 
 /// How many events of a newer generation are held until its first key frame. When full, the switch happens
 /// without one; viewers still get the generation from its first key frame on.

@@ -9,13 +9,14 @@ use longspan_proto::{
     wire::EndReason,
 };
 use longspan_relay::{forward::LocalEvent, node::Handle};
+use longspan_rooms::Origin;
 
 use super::{
     media_track::{MediaEvent, MediaTrack},
     selection::{Layers, Selection, StartAt},
     subscription::TrackSubscription,
 };
-use crate::{quality::FeedLog, rooms::Origin};
+use crate::quality::FeedLog;
 
 /// A cache answers with the oldest group that it has.
 const OLDEST: Position = Position { group: 0, frame: 0 };

@@ -11,9 +11,8 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{Handle, Subscription},
 };
+use longspan_rooms::Origin;
 use tokio::time::{Instant, sleep_until};
-
-use crate::rooms::Origin;
 
 /// The first and the longest wait before a broken subscription is made again. There is no limit on the
 /// number of attempts while the room has the generation.

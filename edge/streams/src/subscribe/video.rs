@@ -8,13 +8,13 @@ use longspan_proto::{
     wire::EndReason,
 };
 use longspan_relay::{forward::LocalEvent, node::Handle};
+use longspan_rooms::{
+    Origin,
+    clock::{Clock, sleep_until_some},
+};
 use tokio::time::Instant;
 
 use super::{media_track::track_event, subscription::TrackSubscription};
-use crate::{
-    clock::{Clock, sleep_until_some},
-    rooms::Origin,
-};
 
 /// How long the rest of a group is waited for: nearly as long as caches keep it.
 const REST_OF_GROUP: Duration = Duration::from_secs(8);

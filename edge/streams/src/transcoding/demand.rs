@@ -10,10 +10,10 @@ use std::{
 };
 
 use longspan_proto::{
-    control::{Transcode, TranscodeDemand, TranscodeOffer},
+    control::{Transcode, TranscodeDemand, TranscodeOffer, TranscodesReply, TranscodesRequest},
     ids::TrackId,
 };
-use longspan_relay::node::Handle;
+use longspan_relay::node::{ClaimError, Handle};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
@@ -21,7 +21,6 @@ use tokio::{
 };
 
 use super::output::Newest;
-use crate::controller;
 
 /// The subject of the node's warning.
 const RENDITIONS: &str = "renditions";
@@ -136,7 +135,7 @@ impl Demands {
 
     async fn ask(&self, node: &Handle, due: Vec<(&Demand, TranscodeDemand)>) {
         let (demands, requests): (Vec<_>, Vec<_>) = due.into_iter().unzip();
-        match timeout(UNANSWERED, controller::transcodes(node, requests)).await {
+        match timeout(UNANSWERED, request(node, requests)).await {
             Ok(Ok(reply)) => {
                 self.is_available
                     .store(reply.is_available, Ordering::Relaxed);
@@ -279,4 +278,17 @@ impl Demand {
             });
         }
     }
+}
+
+/// Asks who transcodes renditions of the streams that are published at this edge.
+async fn request(
+    node: &Handle,
+    demands: Vec<TranscodeDemand>,
+) -> Result<TranscodesReply, ClaimError> {
+    let request = &TranscodesRequest {
+        edge: node.id().to_string(),
+        demands,
+    };
+    node.request(|mut session| async move { session.client.transcodes(request.clone()).await })
+        .await
 }

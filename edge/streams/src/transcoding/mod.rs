@@ -6,18 +6,15 @@
 //!
 //! * `renditions`: lists a generation's renditions in its catalog, and publishes each while it has subscribers.
 //! * `demand`: asks the controller who transcodes them.
-//! * `worker`: does such a job, at this or another edge. `ffmpeg`: its process.
+//! * `worker`: does such a job, at this or another edge.
 
 mod demand;
-mod ffmpeg;
 mod output;
 mod renditions;
 mod worker;
 
+pub use longspan_jobs::Ffmpeg;
 pub use longspan_transcode::video::Encoder;
 
+pub use self::worker::{Config, serve};
 pub(crate) use self::{demand::Demands, renditions::TranscodedRenditions};
-pub use self::{
-    ffmpeg::Ffmpeg,
-    worker::{Config, serve},
-};

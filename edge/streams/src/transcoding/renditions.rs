@@ -10,6 +10,7 @@ use std::{
 use longspan_media::{Catalog, MAX_RENDITIONS, Player, Profile, Sample};
 use longspan_proto::{control::TranscodeOffer, ids::TrackId};
 use longspan_relay::node::Handle;
+use longspan_rooms::{Origin, Room, clock::sleep_until_some, origin};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -17,11 +18,7 @@ use super::{
     demand::{Demand, Demands, Source},
     output::Output,
 };
-use crate::{
-    clock::sleep_until_some,
-    rooms::{Origin, Room, origin},
-    subscribe::VideoSubscription,
-};
+use crate::subscribe::VideoSubscription;
 
 /// How long a rendition is transcoded after its last subscriber has left.
 const LINGER: Duration = Duration::from_secs(5);

@@ -6,11 +6,16 @@ use std::{
 };
 
 use futures_util::FutureExt;
+use longspan_jobs::{
+    Job,
+    ffmpeg::{Ffmpeg, Process},
+};
 use longspan_media::{Catalog, Kind, Profile, Sample};
 use longspan_proto::{
     control::{Transcode, job::Task},
     ids::{Generation, NameError, RoomName, TrackId},
 };
+use longspan_rooms::{Room, origin};
 use longspan_transcode::video::Settings;
 use metrics::{counter, gauge};
 use tokio::{
@@ -18,13 +23,8 @@ use tokio::{
     time::{Instant, interval_at, sleep, timeout},
 };
 
-use super::{
-    ffmpeg::{Ffmpeg, Process},
-    output::Output,
-};
+use super::output::Output;
 use crate::{
-    jobs::Job,
-    rooms::{Room, origin},
     streams::Streams,
     subscribe::{VideoSubscription, fetch_catalog},
 };
@@ -150,7 +150,7 @@ impl Worker {
     async fn watch_health(&self) {
         while !self.streams.is_overloaded() {
             self.job
-                .update(|it| it.is_failing = !self.streams.admission.is_open());
+                .update(|it| it.is_failing = !self.streams.rooms.admission.is_open());
             sleep(HEALTH_CHECK).await;
         }
     }

@@ -18,7 +18,8 @@ use std::{
 
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use longspan_streams::{auth::Access, metrics::rejected};
+use longspan_access::auth::Access;
+use longspan_rooms::metrics::rejected;
 use metrics::describe_gauge;
 use rand::distr::{Alphanumeric, SampleString};
 use str0m::{Candidate, net::Protocol};

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use longspan_streams::pools::{self, Pool, Pools};
+use longspan_rooms::pools::{self, Pool, Pools};
 use metrics::gauge;
 use parking_lot::Mutex;
 

@@ -2,7 +2,10 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use longspan_edge::controller;
+use longspan_edge::{
+    access::controller,
+    rooms::controller::{control_room, find_recordings},
+};
 use longspan_proto::{
     control::{FindRecordingsRequest, HttpRequest, Keyring, query::Request},
     ids::{Generation, RoomName, TrackId},
@@ -106,7 +109,7 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
             .map(drop),
     );
     refused(
-        controller::control_room(node, &south, "anna", &HttpRequest::default())
+        control_room(node, &south, "anna", &HttpRequest::default())
             .await
             .map(drop),
     );
@@ -117,9 +120,7 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
             link: link.into(),
             ..Default::default()
         };
-        let error = controller::find_recordings(node, request)
-            .await
-            .unwrap_err();
+        let error = find_recordings(node, request).await.unwrap_err();
         assert!(error.to_string().contains("confined"), "{error}");
     }
 

@@ -1,0 +1,585 @@
+//! Access control with JSON Web Tokens (RFC 7519), with LiveKit's grants.
+//!
+//! ```json
+//! {"sub":"teacher-7","exp":1800000000,"tenant":"school-3",
+//!  "video":{"room":"math","roomJoin":true,"canPublish":true,"canSubscribe":true,"canPublishData":true},
+//!  "messages":{"publish":[{"topic":"chat","class":["log"]}]}}
+//! ```
+//!
+//! As in LiveKit, a grant that is absent is given: `roomJoin` alone allows everything in the room.
+//! The claim `messages` narrows which messages may be published ([`crate::grants`]). The header's
+//! `kid` or the claim `iss` selects the key, which may belong to one tenant. A token is checked on
+//! connecting (for HLS at each request). When it expires its holder leaves a room's messages, and with
+//! `auth.streams_end` publishing and playing end, too. Pure: the time is an argument.
+
+mod keys;
+pub(crate) mod remote;
+
+use std::{collections::BTreeMap, fmt, time::Duration};
+
+use jsonwebtoken::{Algorithm, Validation, dangerous, errors::ErrorKind};
+use longspan_proto::{
+    control::Keyring,
+    ids::{Room, RoomName, Tenant},
+    user_token::{LEEWAY, issued_ms},
+};
+use parking_lot::RwLock;
+use serde::Deserialize;
+
+use self::keys::{ALGORITHMS, Key, StoredKeys};
+use crate::grants::Grants;
+
+/// The shortest secret: the hash's own length (RFC 7518 §3.2).
+pub const MIN_SECRET: usize = 32;
+
+/// The longest token that is accepted, in bytes.
+pub const MAX_TOKEN: usize = 8 * 1024;
+
+/// The longest `sub`, in bytes: it is stored with each stream that the identity publishes.
+pub const MAX_IDENTITY: usize = 256;
+
+/// A longer `name` is cut to this many bytes.
+const MAX_NAME: usize = 256;
+
+/// Whose tokens an edge accepts, and whether it requires one.
+#[derive(Clone, Default)]
+pub struct Config {
+    /// Without a token everything is allowed, as the anonymous identity of the tenant `default`. A
+    /// token that is sent is checked nevertheless.
+    pub open: bool,
+    /// Secrets by key id, each at least [`MIN_SECRET`] bytes.
+    pub jwt_keys: BTreeMap<String, String>,
+    /// These are from a file. It may be empty, since the controllers send keys too.
+    pub has_key_file: bool,
+    /// Who publishes or plays must leave when the token expires, as members of a room's messages always must.
+    pub streams_end: bool,
+    /// The only tenant whose users are admitted. The controllers verify their HS256 tokens.
+    pub tenant: Option<Tenant>,
+}
+
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ids: Vec<&str> = self.jwt_keys.keys().map(String::as_str).collect();
+        f.debug_struct("Config")
+            .field("open", &self.open)
+            .field("jwt_keys", &ids)
+            .field("streams_end", &self.streams_end)
+            .field("tenant", &self.tenant)
+            .finish()
+    }
+}
+
+/// Why a configuration is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigError {
+    /// Too short to be safe.
+    #[error(
+        "auth: the secret of key {id:?} has {len} bytes; HS256 needs at least {MIN_SECRET} (RFC 7518 §3.2)"
+    )]
+    ShortSecret {
+        /// The key's id.
+        id: String,
+        /// The secret's length.
+        len: usize,
+    },
+    /// Nobody could ever connect.
+    #[error("auth: nobody can connect to this edge; set auth.open or auth.jwt_keys")]
+    NobodyEnters,
+}
+
+/// What a user wants to do in a room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verb {
+    /// Publish a stream. The room may override [`Access::can_publish`].
+    Publish,
+    /// Watch streams, and see which there are.
+    Watch,
+    /// Join the room's messages ([`Access::grants`] says which may be published).
+    Join,
+    /// Moderate the room.
+    Administer,
+    /// Watch its recordings.
+    Replay,
+}
+
+/// A user's identity, and what it may do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Access {
+    /// The room, in the token's tenant.
+    pub room: RoomName,
+    /// The token's subject; empty for the anonymous identity of an open edge.
+    pub identity: String,
+    /// The token's `name`, for people; may be empty.
+    pub name: String,
+    /// When the token was issued, Unix ms; 0 if it does not say.
+    pub issued_ms: u64,
+    /// Whether it may publish streams, unless the room says otherwise.
+    pub can_publish: bool,
+    /// The same for messages.
+    pub can_publish_data: bool,
+    /// Whether it may moderate the room.
+    pub is_admin: bool,
+    /// Which messages may be published, if any may.
+    pub grants: Grants,
+    /// Whether presence leaves this user out.
+    pub hidden: bool,
+    /// When the token expires, in seconds since the Unix epoch; never for the anonymous identity.
+    pub expires: Option<u64>,
+}
+
+/// Why access is denied.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Denied {
+    /// There is no token, and the edge requires one.
+    #[error("a token is required: send it as Authorization: Bearer, ?token= or ?jwt=")]
+    Missing,
+    /// The token is not valid.
+    #[error("the token is not valid: {0}")]
+    Invalid(String),
+    /// The token is valid, but does not allow this.
+    #[error("the token does not grant access: {0}")]
+    Forbidden(String),
+    /// The application does not allow it; with its reason.
+    #[error("the application denied access: {0}")]
+    Refused(String),
+    /// The application does not say whether it allows it.
+    #[error("the application's authorization webhook does not respond; try again")]
+    Unanswered,
+    /// The stream key is malformed, unknown, expired or revoked.
+    #[error("{0}")]
+    KeyInvalid(String),
+    /// The stream key is for another stream.
+    #[error("the stream key is for {own}, not for {requested}")]
+    KeyMismatch {
+        /// The key's `ROOM/STREAM`.
+        own: String,
+        /// The one that the client named.
+        requested: String,
+    },
+    /// No controller can check the stream key.
+    #[error("cannot check the stream key because no controller responds: {0}")]
+    KeyUnchecked(String),
+    /// No key has the token's key ID.
+    #[error("the token is not valid: its key ID (kid or iss) is unknown")]
+    UnknownKey,
+    /// The edge has not got the keys in the store since it started.
+    #[error("cannot check the token because no controller responds; try again")]
+    KeysUnavailable,
+    /// The token has expired during the session.
+    #[error("the token has expired; reconnect with a new one")]
+    Expired,
+    /// The room was ended.
+    #[error("the room has ended")]
+    RoomEnded,
+    /// The room's start time is still to come. `longspan-client` reads both values from the message.
+    #[error("the room starts at {}, in {seconds} s", longspan_proto::time::Utc(*starts_ms))]
+    NotStarted {
+        /// The start time, Unix ms.
+        starts_ms: u64,
+        /// The time until then.
+        seconds: u64,
+    },
+    /// The identity was removed after its token was issued.
+    #[error("this user was removed from the room, and needs a token that was issued later (iat)")]
+    Removed,
+    /// The identity is banned.
+    #[error("this user is banned from the room for another {seconds} s")]
+    Banned {
+        /// How long.
+        seconds: u64,
+    },
+    /// The identity may publish neither audio nor video.
+    #[error("a moderator has forbidden this user to publish audio and video")]
+    Muted,
+    /// The stream was stopped.
+    #[error("a moderator has stopped this stream")]
+    StreamStopped,
+    /// The room's residency excludes this edge.
+    #[error("only edges in {countries} may serve this room (residency); connect to one of them")]
+    Residency {
+        /// The allowed countries.
+        countries: String,
+    },
+    /// The room has as many participants as it may.
+    #[error("the room has reached its limit of {limit} participants (max_participants)")]
+    RoomFull {
+        /// The limit.
+        limit: u32,
+    },
+    /// The tenant has reached a quota.
+    #[error("the tenant has reached its quota {name} of {limit}")]
+    Quota {
+        /// The quota's name.
+        name: &'static str,
+        /// Its value.
+        limit: String,
+    },
+    /// The edge is short of CPU.
+    #[error("this edge is overloaded (overload.cpu_percent); try another one, or again later")]
+    Overloaded,
+    /// The tenant has its share of the edge's connections.
+    #[error("the tenant has its share of this edge's {limit} connections; try another edge")]
+    TooManyConnections {
+        /// The limit of the edge.
+        limit: usize,
+    },
+}
+
+impl Access {
+    /// For a publisher or viewer that sends no messages.
+    pub fn without_grants(room: RoomName, identity: String, expires: Option<u64>) -> Access {
+        Access {
+            room,
+            identity,
+            name: String::new(),
+            issued_ms: 0,
+            can_publish: true,
+            can_publish_data: false,
+            is_admin: false,
+            grants: Grants::Nothing,
+            hidden: false,
+            expires,
+        }
+    }
+
+    /// How long after `now` its session may last; both clocks count from the Unix epoch. `None`: for good.
+    pub fn time_left(&self, now: Duration) -> Option<Duration> {
+        let end = Duration::from_secs(self.expires?.saturating_add(LEEWAY));
+        Some(end.saturating_sub(now))
+    }
+}
+
+impl Denied {
+    /// The error's slug, also for metrics.
+    pub fn slug(&self) -> &'static str {
+        match self {
+            Denied::Missing => "token_missing",
+            Denied::Invalid(_) | Denied::UnknownKey => "token_invalid",
+            Denied::Expired => "token_expired",
+            Denied::RoomEnded => "room_ended",
+            Denied::NotStarted { .. } => "not_started",
+            Denied::Removed => "removed",
+            Denied::Banned { .. } => "banned",
+            Denied::Muted => "muted",
+            Denied::StreamStopped => "stream_stopped",
+            Denied::Residency { .. } => "outside_residency",
+            Denied::RoomFull { .. } => "room_full",
+            Denied::Quota { .. } => "quota_exceeded",
+            Denied::Forbidden(_) | Denied::KeyMismatch { .. } => "forbidden",
+            Denied::KeyInvalid(_) => "stream_key_invalid",
+            Denied::KeyUnchecked(_) | Denied::KeysUnavailable => "unavailable",
+            Denied::Overloaded => "overloaded",
+            Denied::TooManyConnections { .. } => "too_many_connections",
+            Denied::Refused(_) => "webhook_denied",
+            Denied::Unanswered => "webhook_unanswered",
+        }
+    }
+}
+
+/// Checks tokens.
+pub struct Auth {
+    keys: RwLock<Keys>,
+    stored: RwLock<StoredKeys>,
+}
+
+/// The part of the configuration that can be reloaded.
+struct Keys {
+    is_open: bool,
+    streams_end: bool,
+    tenant: Option<Tenant>,
+    configured: Vec<Key>,
+}
+
+impl fmt::Debug for Auth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Auth")
+            .field("open", &self.keys.read().is_open)
+            .finish()
+    }
+}
+
+/// The claims that select a key.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Hints {
+    iss: serde_json::Value,
+    tenant: serde_json::Value,
+}
+
+#[derive(Deserialize)]
+struct Claims {
+    sub: Option<String>,
+    /// Numbers with or without a fraction (RFC 7519 §2, NumericDate).
+    exp: Option<f64>,
+    nbf: Option<f64>,
+    /// Of any type, like `name`: earlier releases ignored both.
+    iat: Option<serde_json::Value>,
+    name: Option<serde_json::Value>,
+    tenant: Option<String>,
+    #[serde(default)]
+    video: VideoGrants,
+    /// Parsed after the signature is checked, so that errors in it can be reported.
+    messages: Option<serde_json::Value>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "camelCase", default)]
+struct VideoGrants {
+    room: Option<String>,
+    room_join: bool,
+    can_publish: Option<bool>,
+    can_subscribe: Option<bool>,
+    can_replay: Option<bool>,
+    can_publish_data: Option<bool>,
+    hidden: Option<bool>,
+    room_admin: serde_json::Value,
+}
+
+impl Auth {
+    /// Fails if the configuration is not safe or allows nobody.
+    pub fn new(config: &Config) -> Result<Auth, ConfigError> {
+        Ok(Auth {
+            keys: RwLock::new(Keys::new(config)?),
+            stored: RwLock::default(),
+        })
+    }
+
+    /// Replaces the keys that the controllers have sent.
+    pub fn set_keyring(&self, keyring: &Keyring) {
+        *self.stored.write() = StoredKeys::new(keyring);
+    }
+
+    /// Whether the controllers may find further keys on request.
+    pub(crate) fn has_key_sets(&self) -> bool {
+        self.stored.read().has_key_sets
+    }
+
+    /// Replaces the configuration for later connections; keeps the old one if the new one is
+    /// refused.
+    pub fn change(&self, config: &Config) -> Result<(), ConfigError> {
+        let keys = Keys::new(config)?;
+        *self.keys.write() = keys;
+        Ok(())
+    }
+
+    /// Checks whether the bearer of `token` may do `verb` in `room`; `now` is in seconds since the
+    /// Unix epoch.
+    pub fn admit(
+        &self,
+        token: Option<&str>,
+        room: &Room,
+        verb: Verb,
+        now: u64,
+    ) -> Result<Access, Denied> {
+        let Some(token) = token.filter(|token| !token.is_empty()) else {
+            return if self.keys.read().is_open && verb != Verb::Administer {
+                Ok(anonymous(room))
+            } else {
+                Err(Denied::Missing)
+            };
+        };
+        let (claims, bound) = self.verify(token)?;
+        Auth::grant(claims, bound, room, verb, now)
+    }
+
+    /// The tenant to which this edge is confined.
+    pub fn tenant(&self) -> Option<Tenant> {
+        self.keys.read().tenant.clone()
+    }
+
+    /// Whether only a controller can check this token's signature.
+    pub(crate) fn needs_controller(&self, token: &str) -> bool {
+        let header = || jsonwebtoken::decode_header(token);
+        self.tenant().is_some() && header().is_ok_and(|it| it.alg == Algorithm::HS256)
+    }
+
+    /// As [`admit`](Auth::admit), but for the signature: the caller must have a controller confirm it.
+    pub(crate) fn admit_unverified(
+        &self,
+        token: &str,
+        room: &Room,
+        verb: Verb,
+        now: u64,
+    ) -> Result<Access, Denied> {
+        let claims = dangerous::insecure_decode_claims(token).map_err(unreadable)?;
+        Auth::grant(claims, self.tenant(), room, verb, now)
+    }
+
+    /// What claims allow. `bound`: the tenant of the key that has signed them.
+    fn grant(
+        claims: Claims,
+        bound: Option<Tenant>,
+        room: &Room,
+        verb: Verb,
+        now: u64,
+    ) -> Result<Access, Denied> {
+        let expires = check_times(&claims, now)?;
+        let video = &claims.video;
+        let is_admin = video.room_admin == true;
+        if verb == Verb::Administer && !is_admin {
+            return Err(forbidden("it has no grant video.roomAdmin"));
+        }
+        if verb != Verb::Administer && !video.room_join {
+            return Err(forbidden("it has no grant video.roomJoin"));
+        }
+        match &video.room {
+            Some(granted) if granted == room.as_str() => {}
+            Some(granted) => {
+                return Err(Denied::Forbidden(format!("it is for the room {granted:?}")));
+            }
+            None => return Err(forbidden("it names no room in video.room")),
+        }
+        if verb == Verb::Watch && video.can_subscribe == Some(false) {
+            return Err(forbidden("video.canSubscribe is false"));
+        }
+        if verb == Verb::Replay && video.can_replay.or(video.can_subscribe) == Some(false) {
+            return Err(forbidden("it has no grant video.canReplay"));
+        }
+        let named = claims.tenant.as_deref().map(Tenant::new).transpose();
+        let tenant = match (named.map_err(|e| Denied::Invalid(e.to_string()))?, bound) {
+            (Some(named), Some(bound)) if named != bound => {
+                return Err(Denied::Forbidden(format!(
+                    "its key does not sign for the tenant {named}"
+                )));
+            }
+            (named, bound) => named.or(bound).unwrap_or_else(Tenant::default_tenant),
+        };
+        let identity = claims.sub.unwrap_or_default();
+        if identity.is_empty() || identity.len() > MAX_IDENTITY {
+            return Err(Denied::Invalid(format!(
+                "its subject has {} bytes; 1 to {MAX_IDENTITY} are allowed",
+                identity.len()
+            )));
+        }
+        let grants = match claims.messages {
+            Some(claim) => Grants::read(claim, &identity).map_err(Denied::Invalid)?,
+            None => Grants::All,
+        };
+        let name = claims
+            .name
+            .as_ref()
+            .and_then(|it| it.as_str())
+            .unwrap_or_default();
+        let iat = claims.iat.map(|iat| iat.as_f64().unwrap_or_default());
+        Ok(Access {
+            room: RoomName {
+                tenant,
+                room: room.clone(),
+            },
+            identity,
+            name: name[..name.floor_char_boundary(MAX_NAME)].to_owned(),
+            issued_ms: issued_ms(iat, claims.nbf, now),
+            can_publish: video.can_publish != Some(false),
+            can_publish_data: video.can_publish_data != Some(false),
+            is_admin,
+            grants,
+            hidden: claims.video.hidden == Some(true),
+            expires: Some(expires),
+        })
+    }
+
+    /// See [`Config::streams_end`].
+    pub fn streams_end(&self) -> bool {
+        self.keys.read().streams_end
+    }
+
+    /// The token's claims, and the tenant of its key.
+    fn verify(&self, token: &str) -> Result<(Claims, Option<Tenant>), Denied> {
+        if token.len() > MAX_TOKEN {
+            return Err(Denied::Invalid(format!(
+                "it has {} bytes; the limit is {MAX_TOKEN}",
+                token.len()
+            )));
+        }
+        let header = jsonwebtoken::decode_header(token).map_err(unreadable)?;
+        if !ALGORITHMS.contains(&header.alg) {
+            return Err(Denied::Invalid(format!(
+                "its algorithm is {:?}; HS256, RS256, ES256 and EdDSA are accepted",
+                header.alg
+            )));
+        }
+        // Not trusted: it only selects the keys that the signature is checked with.
+        let hints: Hints = dangerous::insecure_decode_claims(token).map_err(unreadable)?;
+        let id = header.kid.as_deref().or(hints.iss.as_str());
+        let (keys, stored) = (self.keys.read(), self.stored.read());
+        let candidates = stored.candidates(&keys.configured, header.alg, id, hints.tenant.as_str());
+        if candidates.is_empty() {
+            return Err(Denied::UnknownKey);
+        }
+        // `exp` and `nbf` are checked by the caller, against an argument. The audience is the room, not `aud`.
+        let mut validation = Validation::new(header.alg);
+        validation.required_spec_claims.clear();
+        validation.validate_exp = false;
+        validation.validate_aud = false;
+        for key in candidates {
+            match jsonwebtoken::decode::<Claims>(token, &key.key, &validation) {
+                Ok(data) => return Ok((data.claims, key.tenant.clone())),
+                Err(error) if *error.kind() == ErrorKind::InvalidSignature => {}
+                // The signature is right, and a claim has the wrong type.
+                Err(error) => return Err(unreadable(error)),
+            }
+        }
+        Err(invalid("its signature is invalid"))
+    }
+}
+
+impl Keys {
+    fn new(config: &Config) -> Result<Keys, ConfigError> {
+        Ok(Keys {
+            is_open: config.open,
+            streams_end: config.streams_end,
+            tenant: config.tenant.clone(),
+            configured: keys::configured(config)?,
+        })
+    }
+}
+
+fn anonymous(room: &Room) -> Access {
+    let room = RoomName {
+        tenant: Tenant::default_tenant(),
+        room: room.clone(),
+    };
+    Access {
+        can_publish_data: true,
+        grants: Grants::All,
+        ..Access::without_grants(room, String::new(), None)
+    }
+}
+
+fn check_times(claims: &Claims, now: u64) -> Result<u64, Denied> {
+    // Rounded in the bearer's favour; a negative number becomes 0.
+    let expires = claims
+        .exp
+        .ok_or_else(|| invalid("it has no expiry time (exp)"))?
+        .ceil() as u64;
+    if expires.saturating_add(LEEWAY) <= now {
+        return Err(Denied::Invalid(format!(
+            "it expired {} s ago",
+            now - expires
+        )));
+    }
+    if let Some(from) = claims.nbf.map(|from| from as u64)
+        && from > now.saturating_add(LEEWAY)
+    {
+        return Err(Denied::Invalid(format!(
+            "it becomes valid in {} s",
+            from - now
+        )));
+    }
+    Ok(expires)
+}
+
+fn unreadable(error: jsonwebtoken::errors::Error) -> Denied {
+    Denied::Invalid(format!("it cannot be parsed ({error})"))
+}
+
+fn invalid(why: &str) -> Denied {
+    Denied::Invalid(why.to_owned())
+}
+
+fn forbidden(why: &str) -> Denied {
+    Denied::Forbidden(why.to_owned())
+}
+
+#[cfg(test)]
+mod tests;

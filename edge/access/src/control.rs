@@ -1,0 +1,265 @@
+//! What a room's control means for one user: whether a session may begin or continue, and what it may publish. Pure.
+
+use longspan_proto::{
+    control::{Restriction, RoomControl},
+    ids::Stream,
+    own_stream::{is_own, stream_of},
+};
+
+use crate::auth::{Access, Denied};
+
+/// When a room was last ended, an identity removed and a stream stopped, by the controller's clock. A session ends
+/// when one of them advances, so clocks need not agree.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Marks {
+    ended_ms: u64,
+    removed_ms: u64,
+    stopped_ms: u64,
+}
+
+/// What a user may publish.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rights {
+    /// Audio.
+    pub audio: bool,
+    /// Video.
+    pub video: bool,
+    /// Messages, as far as the token's grants go.
+    pub messages: bool,
+}
+
+fn restriction<'a>(control: &'a RoomControl, identity: &str) -> Option<&'a Restriction> {
+    let all = &control.restrictions;
+    all.get(
+        all.binary_search_by(|it| it.identity.as_str().cmp(identity))
+            .ok()?,
+    )
+}
+
+impl Marks {
+    /// Those that concern an identity, and the stream that it publishes.
+    pub fn new(control: &RoomControl, identity: &str, published: Option<&Stream>) -> Marks {
+        let stop = control
+            .stopped
+            .iter()
+            .find(|it| published.is_some_and(|own| **own == *it.stream));
+        Marks {
+            ended_ms: control.ended_ms,
+            removed_ms: restriction(control, identity).map_or(0, |it| it.removed_ms),
+            stopped_ms: stop.map_or(0, |it| it.stopped_ms),
+        }
+    }
+
+    /// Why a session that began at these marks has ended by `now`.
+    pub fn check(self, now: Marks) -> Result<(), Denied> {
+        if now.ended_ms > self.ended_ms {
+            Err(Denied::RoomEnded)
+        } else if now.removed_ms > self.removed_ms {
+            Err(Denied::Removed)
+        } else if now.stopped_ms > self.stopped_ms {
+            Err(Denied::StreamStopped)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl Rights {
+    /// A permission of the room overrides the token.
+    pub fn new(control: &RoomControl, access: &Access) -> Rights {
+        let set = restriction(control, &access.identity).and_then(|it| it.permissions);
+        let set = set.unwrap_or_default();
+        Rights {
+            audio: set.audio.unwrap_or(access.can_publish),
+            video: set.video.unwrap_or(access.can_publish),
+            messages: set.messages.unwrap_or(access.can_publish_data),
+        }
+    }
+}
+
+/// Whether the user is neither banned nor removed.
+pub fn check_identity(control: &RoomControl, access: &Access, now_ms: u64) -> Result<(), Denied> {
+    if let Some(restriction) = restriction(control, &access.identity) {
+        if now_ms < restriction.banned_until_ms {
+            let seconds = (restriction.banned_until_ms - now_ms).div_ceil(1_000);
+            return Err(Denied::Banned { seconds });
+        }
+        if access.issued_ms < restriction.removed_ms {
+            return Err(Denied::Removed);
+        }
+    }
+    Ok(())
+}
+
+/// Whether the user may have a session now, which publishes `published` if that is given.
+pub fn check(
+    control: &RoomControl,
+    access: &Access,
+    published: Option<&Stream>,
+    now_ms: u64,
+) -> Result<(), Denied> {
+    if now_ms < control.closed_until_ms {
+        return Err(Denied::RoomEnded);
+    }
+    check_identity(control, access, now_ms)?;
+    if now_ms < control.starts_ms && !access.is_admin {
+        return Err(Denied::NotStarted {
+            starts_ms: control.starts_ms,
+            seconds: (control.starts_ms - now_ms).div_ceil(1_000),
+        });
+    }
+    let Some(stream) = published else {
+        return Ok(());
+    };
+    if control
+        .stopped
+        .iter()
+        .any(|it| *it.stream == **stream && now_ms < it.until_ms)
+    {
+        return Err(Denied::StreamStopped);
+    }
+    let rights = Rights::new(control, access);
+    match (rights.audio || rights.video, access.can_publish) {
+        (true, true) => Ok(()),
+        (true, false) if is_own(stream, &access.identity) => Ok(()),
+        (true, false) => Err(Denied::Forbidden(format!(
+            "without video.canPublish only the streams {0} and {0}-screen may be published",
+            stream_of(&access.identity)
+        ))),
+        (false, true) => Err(Denied::Muted),
+        (false, false) => Err(Denied::Forbidden("video.canPublish is false".into())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use longspan_proto::{
+        control::{Permissions, StoppedStream},
+        ids::{RoomName, Tenant},
+    };
+
+    use super::*;
+
+    fn student(identity: &str, issued_ms: u64) -> Access {
+        let room = RoomName {
+            tenant: Tenant::default_tenant(),
+            room: "math".parse().unwrap(),
+        };
+        Access {
+            issued_ms,
+            can_publish: false,
+            ..Access::without_grants(room, identity.into(), None)
+        }
+    }
+
+    fn with(restriction: Restriction) -> RoomControl {
+        RoomControl {
+            restrictions: vec![restriction],
+            ..RoomControl::default()
+        }
+    }
+
+    #[test]
+    fn a_removal_refuses_earlier_tokens_and_a_ban_all() {
+        let control = with(Restriction {
+            identity: "anna".into(),
+            removed_ms: 5_000,
+            banned_until_ms: 9_000,
+            permissions: None,
+        });
+        let check = |identity, issued_ms, now_ms| {
+            check(&control, &student(identity, issued_ms), None, now_ms)
+        };
+        assert_eq!(
+            check("anna", 6_000, 8_999),
+            Err(Denied::Banned { seconds: 1 })
+        );
+        assert_eq!(check("anna", 5_000, 9_000), Ok(()));
+        assert_eq!(check("anna", 4_999, 9_000), Err(Denied::Removed));
+        assert_eq!(check("anna", 0, 9_000), Err(Denied::Removed));
+        assert_eq!(check("ben", 0, 6_000), Ok(()));
+    }
+
+    #[test]
+    fn only_administrators_enter_before_the_start() {
+        let control = RoomControl {
+            starts_ms: 60_000,
+            ..RoomControl::default()
+        };
+        let mut anna = student("anna", 0);
+        let refusal = check(&control, &anna, None, 58_999).unwrap_err();
+        assert_eq!(
+            refusal.to_string(),
+            "the room starts at 1970-01-01T00:01:00Z, in 2 s"
+        );
+        assert_eq!(check(&control, &anna, None, 60_000), Ok(()));
+        anna.is_admin = true;
+        assert_eq!(check(&control, &anna, None, 0), Ok(()));
+    }
+
+    #[test]
+    fn a_student_on_stage_publishes_only_under_her_own_name() {
+        let control = with(Restriction {
+            identity: "安 a".into(),
+            permissions: Some(Permissions {
+                audio: Some(true),
+                ..Permissions::default()
+            }),
+            ..Restriction::default()
+        });
+        let may = |identity, stream: &str| {
+            check(
+                &control,
+                &student(identity, 0),
+                Some(&stream.parse().unwrap()),
+                0,
+            )
+            .is_ok()
+        };
+        for suffix in ["", "-screen", "~g2", "~g2-screen"] {
+            assert!(may("安 a", &format!("~e5~ae~89~20a{suffix}")), "{suffix}");
+        }
+        for stream in [
+            "teacher",
+            "~e5~ae~89~20ab",
+            "~e5~ae~89~20a~20b",
+            "~e5~ae~89~20a~g",
+        ] {
+            assert!(!may("安 a", stream), "{stream}");
+        }
+        assert!(!may("ben", "ben"));
+    }
+
+    #[test]
+    fn a_session_ends_by_a_change_that_has_expired_before_its_edge_learns_of_it() {
+        let stream: Stream = "teacher".parse().unwrap();
+        let marks = |control: &RoomControl| Marks::new(control, "anna", Some(&stream));
+        let before = RoomControl {
+            ended_ms: 1,
+            ..RoomControl::default()
+        };
+        let ended = RoomControl {
+            ended_ms: 2,
+            ..RoomControl::default()
+        };
+        let stop = StoppedStream {
+            stream: "teacher".into(),
+            stopped_ms: 2,
+            until_ms: 2,
+        };
+        let stopped = RoomControl {
+            stopped: vec![stop],
+            ..before.clone()
+        };
+        assert_eq!(marks(&before).check(marks(&ended)), Err(Denied::RoomEnded));
+        assert_eq!(
+            marks(&before).check(marks(&stopped)),
+            Err(Denied::StreamStopped)
+        );
+        // The record has expired.
+        assert_eq!(
+            marks(&stopped).check(marks(&RoomControl::default())),
+            Ok(())
+        );
+    }
+}

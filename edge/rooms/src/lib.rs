@@ -1,0 +1,31 @@
+//! Who is at an edge. Every user comes in through [`Rooms`]:
+//!
+//! ```text
+//! authorize(credential, action) ─► Permit ─► a session of a participant in a Room
+//! ```
+//!
+//! * [`Rooms::authorize`] applies `longspan-access` and the room's limits. Its [`Permit`] says when the session ends.
+//! * A [`Room`] has its state from the controllers, and its [`participants`].
+//! * Users who are to be served elsewhere: [`steering`], [`drain`] and [`cdn`].
+//! * What each user costs and gets: [`metrics`] and [`sessions`].
+
+mod authorize;
+pub mod cdn;
+pub mod clock;
+pub mod controller;
+pub mod drain;
+pub mod metrics;
+pub mod participants;
+mod permit;
+mod protocol;
+mod rooms;
+pub mod sessions;
+pub mod steering;
+
+pub use authorize::{Action, Credential};
+pub use longspan_relay::pools;
+pub use permit::{Permit, RightsWatch};
+pub use protocol::Protocol;
+pub use rooms::{
+    Arrivals, Config, CountGuard, OnAir, Origin, Published, Room, Rooms, TooMany, Usage, origin,
+};

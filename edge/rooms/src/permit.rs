@@ -1,0 +1,175 @@
+//! The result of authorization, which publishing and watching require.
+
+use std::{
+    net::IpAddr,
+    sync::{Arc, OnceLock},
+};
+
+use longspan_access::{
+    auth::{Access, Denied, Verb},
+    control::{self, Marks, Rights},
+};
+use longspan_clock::{unix_ms, unix_time};
+use longspan_proto::{
+    ids::{RoomName, Stream},
+    stream_key::StreamKey,
+};
+use longspan_relay::node::RoomView;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    protocol::Protocol,
+    rooms::{Attendance, Room},
+    sessions::SessionLog,
+};
+
+/// Allows one user one action. The user is a participant while a clone of it exists.
+#[derive(Clone)]
+pub struct Permit {
+    /// The user's identity, room and grants.
+    pub access: Access,
+    /// How the user is connected.
+    pub protocol: Protocol,
+    pub(crate) verb: Verb,
+    pub(crate) stream: Option<Stream>,
+    /// The key that the user presented. It may be revoked later.
+    pub key: Option<StreamKey>,
+    /// The room whose control applies.
+    pub(crate) room: Option<Arc<Room>>,
+    /// None: the room's control was not known yet.
+    pub(crate) marks: Option<Marks>,
+    pub(crate) attendance: Option<Arc<Attendance>>,
+    /// None: the user is part of the edge.
+    pub address: Option<IpAddr>,
+    /// Set when its session begins.
+    pub(crate) log: Arc<OnceLock<Arc<SessionLog>>>,
+    /// Cancelled when an overloaded edge disconnects the viewer.
+    pub shed: Arc<CancellationToken>,
+}
+
+/// Follows what a user may publish.
+pub struct RightsWatch {
+    access: Access,
+    state: Option<RoomView>,
+    current: Rights,
+}
+
+impl RightsWatch {
+    /// The rights now. Cheap while the room has not changed.
+    pub fn get(&mut self) -> Rights {
+        if let Some(state) = self
+            .state
+            .as_mut()
+            .filter(|it| it.has_changed().unwrap_or(false))
+            && let Some(control) = state
+                .borrow_and_update()
+                .as_ref()
+                .and_then(|it| it.control.as_ref())
+        {
+            self.current = Rights::new(control, &self.access);
+        }
+        self.current
+    }
+}
+
+impl Permit {
+    /// For a publisher or viewer that is part of the edge itself. Never expires.
+    pub fn internal(
+        protocol: Protocol,
+        verb: Verb,
+        room: RoomName,
+        stream: Stream,
+        identity: &str,
+    ) -> Permit {
+        let access = Access::without_grants(room, identity.to_owned(), None);
+        Permit::new(access, protocol, verb, Some(stream))
+    }
+
+    pub(crate) fn new(
+        access: Access,
+        protocol: Protocol,
+        verb: Verb,
+        stream: Option<Stream>,
+    ) -> Permit {
+        Permit {
+            access,
+            protocol,
+            verb,
+            stream,
+            key: None,
+            room: None,
+            marks: None,
+            attendance: None,
+            address: None,
+            log: Arc::default(),
+            shed: Arc::default(),
+        }
+    }
+
+    /// The stream that it allows to publish.
+    pub(crate) fn published(&self) -> Option<&Stream> {
+        self.stream.as_ref().filter(|_| self.verb == Verb::Publish)
+    }
+
+    /// The stream to which it allows `verb`.
+    pub fn stream(&self, verb: Verb) -> Result<&Stream, Denied> {
+        let stream = self.stream.as_ref().filter(|_| self.verb == verb);
+        stream.ok_or_else(|| Denied::Forbidden("it was checked for another action".to_owned()))
+    }
+
+    /// What the user may publish, which a moderator can change at any time.
+    pub fn rights(&self) -> RightsWatch {
+        let mut state = self.room.as_ref().map(|room| room.state());
+        state.iter_mut().for_each(RoomView::mark_changed);
+        RightsWatch {
+            current: Rights::new(&Default::default(), &self.access),
+            access: self.access.clone(),
+            state,
+        }
+    }
+
+    /// Sets why its session ends, for its last record.
+    pub fn set_end(&self, reason: &'static str) {
+        self.log.get().inspect(|log| log.set_end(reason));
+    }
+
+    /// Completes when the session must end: its token has expired, the room's control or residency ends it, or the
+    /// edge sheds it.
+    pub fn ended(&self) -> impl Future<Output = Denied> + Send + use<> {
+        let left = self.access.time_left(unix_time());
+        let expired = async move {
+            sleep(left?).await;
+            Some(Denied::Expired)
+        };
+        let permit = self.clone();
+        async move {
+            let denied = tokio::select! {
+                Some(denied) = expired => denied,
+                Some(denied) = permit.withdrawn() => denied,
+                () = permit.shed.cancelled() => Denied::Overloaded,
+            };
+            permit.set_end(denied.slug());
+            denied
+        }
+    }
+
+    async fn withdrawn(&self) -> Option<Denied> {
+        let room = self.room.as_ref()?;
+        let (mut state, mut began) = (room.state(), self.marks);
+        loop {
+            let current = state.borrow_and_update().clone();
+            if let Err(denied) = room.check_residency() {
+                return Some(denied);
+            }
+            if let Some(control) = current.as_ref().and_then(|it| it.control.as_ref()) {
+                let marks = Marks::new(control, &self.access.identity, self.published());
+                let checked = control::check(control, &self.access, self.published(), unix_ms());
+                if let Err(denied) = checked.and(began.get_or_insert(marks).check(marks)) {
+                    return Some(denied);
+                }
+            }
+            state.changed().await.ok()?;
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Admits participants within a room's limit and its tenant's quotas, and reports them to the controller.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering},
+};
+
+use longspan_access::auth::{Access, Denied};
+use longspan_clock::unix_ms;
+use longspan_proto::{
+    control::{self, RoomControl, RoomUsage, answer::Reply, query::Request},
+    ids::{RoomName, Stream, Tenant},
+};
+
+use super::{Room, Rooms};
+use crate::participants::{Change, Elsewhere};
+
+/// The identities in one reply to the controller, which must stay below 1 MB. Beyond them a participant at two edges
+/// counts twice.
+const MAX_HASHES: usize = 50_000;
+/// The longest page: identities, names and streams have at most some hundred bytes.
+const MAX_PAGE: usize = 1_001;
+
+/// Is told of joins and leaves, in their order per room. It runs under the room's lock, so it must only queue them.
+pub type Observer = Box<dyn Fn(&Arc<Room>, Change) + Send + Sync>;
+
+/// One session of a participant, until it is dropped.
+pub(crate) struct Attendance {
+    room: Arc<Room>,
+    identity: String,
+    session: u64,
+}
+
+impl Drop for Attendance {
+    fn drop(&mut self) {
+        let mut participants = self.room.participants.lock();
+        participants.close(&self.identity, self.session, unix_ms());
+    }
+}
+
+impl Room {
+    /// The participants at all edges when this one joined; for anybody else, their number now.
+    pub(crate) fn participants_before(&self, identity: &str) -> u32 {
+        self.participants.lock().before(identity)
+    }
+
+    /// Keeps a participant whose next HLS request comes only at `due_ms`.
+    pub(crate) fn expect_hls_request(&self, identity: &str, due_ms: u64) {
+        self.participants
+            .lock()
+            .expect_hls_request(identity, due_ms);
+    }
+
+    /// Calls `read` with the room's control, which is empty until a controller has sent one.
+    pub(crate) fn with_control<T>(&self, read: impl FnOnce(&RoomControl) -> T) -> T {
+        let state = self.state().borrow().clone();
+        match state.as_ref().and_then(|it| it.control.as_ref()) {
+            Some(control) => read(control),
+            None => read(&RoomControl::default()),
+        }
+    }
+}
+
+impl Rooms {
+    /// Sets the observer. Only the first call has an effect.
+    pub fn observe(&self, observer: Observer) {
+        let _ = self.observer.set(observer);
+    }
+
+    pub(super) fn notify(&self, room: &Arc<Room>, change: Change) {
+        if let Some(observer) = self.observer.get() {
+            observer(room, change);
+        }
+    }
+
+    fn all(&self) -> Vec<Arc<Room>> {
+        self.open
+            .lock()
+            .values()
+            .map(|it| it.room.clone())
+            .collect()
+    }
+
+    /// Counts a session, unless it adds a participant beyond a limit. Anonymous users are no participants.
+    pub(crate) fn attend(
+        &self,
+        room: &Arc<Room>,
+        control: &RoomControl,
+        access: &Access,
+        session: (&'static str, Option<Stream>),
+    ) -> Result<Option<Attendance>, Denied> {
+        // One at a time, so that a burst cannot pass a quota together.
+        let elsewhere = self.tenants_elsewhere.lock();
+        if !room.participants.lock().contains(&access.identity) {
+            if let Some(limit) = control.exceeded_quota_rooms {
+                return Err(Denied::Quota {
+                    name: "rooms",
+                    limit: limit.to_string(),
+                });
+            }
+            if !access.is_admin && session.1.is_none() {
+                self.check_quotas(&room.name.tenant, control, &elsewhere)?;
+            }
+            let limit = control.max_participants;
+            if !access.is_admin && limit > 0 && room.participants.lock().total() >= limit {
+                return Err(Denied::RoomFull { limit });
+            }
+        }
+        if access.identity.is_empty() {
+            return Ok(None);
+        }
+        let mut participants = room.participants.lock();
+        let session = participants.open(access, session, control, unix_ms(), |it| {
+            self.notify(room, it)
+        });
+        Ok(Some(Attendance {
+            room: room.clone(),
+            identity: access.identity.clone(),
+            session,
+        }))
+    }
+
+    fn check_quotas(
+        &self,
+        tenant: &Tenant,
+        control: &RoomControl,
+        elsewhere: &HashMap<String, Elsewhere>,
+    ) -> Result<(), Denied> {
+        if control.quota_viewers.is_none() && control.quota_bps.is_none() {
+            return Ok(());
+        }
+        let elsewhere = elsewhere.get(tenant.as_str());
+        let (mut viewers, mut bps) = elsewhere.map_or((0, 0), |it| (it.participants, it.bps));
+        for room in self.all().iter().filter(|it| it.name.tenant == *tenant) {
+            viewers = viewers.saturating_add(room.participants.lock().count());
+            bps = bps.saturating_add(room.bps.load(Ordering::Relaxed));
+        }
+        if let Some(limit) = control.quota_viewers.filter(|it| viewers >= *it) {
+            return Err(Denied::Quota {
+                name: "viewers",
+                limit: limit.to_string(),
+            });
+        }
+        match control.quota_bps.filter(|it| bps >= *it) {
+            Some(limit) => Err(Denied::Quota {
+                name: "mbps",
+                limit: (limit as f64 / 1e6).to_string(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the participants who have left.
+    pub(super) fn sweep_participants(&self) {
+        for room in self.all() {
+            room.with_control(|control| {
+                let mut participants = room.participants.lock();
+                participants.sweep(control, unix_ms(), |it| self.notify(&room, it));
+            });
+        }
+    }
+
+    /// Answers a query of the controller.
+    pub fn answer(&self, request: Request) -> Reply {
+        match request {
+            Request::Participants(query) => {
+                let name = query.tenant.parse().ok().zip(query.room.parse().ok());
+                let name = name.map(|(tenant, room)| RoomName { tenant, room });
+                let room = name.and_then(|name| self.find(&name));
+                let limit = MAX_PAGE.min(query.limit as usize);
+                let participants = room.map(|room| {
+                    room.with_control(|control| {
+                        room.participants
+                            .lock()
+                            .page(control, &query.after, limit, unix_ms())
+                    })
+                });
+                Reply::Participants(control::Participants {
+                    participants: participants.unwrap_or_default(),
+                })
+            }
+            Request::Direct(message) if let Some(send) = self.direct.get() => {
+                Reply::Connections(send(message))
+            }
+            Request::Loads(loads) => {
+                self.steering.update(loads);
+                Reply::Done(Default::default())
+            }
+            Request::Usage(query) => {
+                if let Some(elsewhere) = query.elsewhere {
+                    self.set_elsewhere(elsewhere);
+                }
+                Reply::Usage(self.own_usage())
+            }
+            _ => Reply::Error("an edge does not serve this request".into()),
+        }
+    }
+
+    fn set_elsewhere(&self, usage: control::Usage) {
+        let (mut tenants, mut rooms) = (HashMap::new(), HashMap::new());
+        for it in usage.rooms {
+            let elsewhere = Elsewhere {
+                participants: it.participants,
+                bps: it.bps,
+                identities: it.identities.into_iter().collect(),
+            };
+            match it.room.is_empty() {
+                true => tenants.insert(it.tenant, elsewhere),
+                false => rooms.insert(format!("{}/{}", it.tenant, it.room), elsewhere),
+            };
+        }
+        *self.tenants_elsewhere.lock() = tenants;
+        for room in self.all() {
+            let elsewhere = rooms.remove(&format!("{}/{}", room.name.tenant, room.name.room));
+            room.participants
+                .lock()
+                .set_elsewhere(elsewhere.unwrap_or_default());
+        }
+    }
+
+    fn own_usage(&self) -> control::Usage {
+        let mut hashes_left = MAX_HASHES;
+        let rooms = self.all().into_iter().filter_map(|room| {
+            let is_limited = room.with_control(|it| {
+                it.max_participants > 0 || it.quota_viewers.is_some() || it.quota_bps.is_some()
+            });
+            let (participants, bps) = (room.participants.lock(), room.bps.load(Ordering::Relaxed));
+            let hashes = participants
+                .hashes()
+                .take(if is_limited { hashes_left } else { 0 });
+            let identities: Vec<u64> = hashes.collect();
+            hashes_left -= identities.len();
+            (participants.count() > 0 || bps > 0).then(|| RoomUsage {
+                tenant: room.name.tenant.to_string(),
+                room: room.name.room.to_string(),
+                participants: participants.count(),
+                bps,
+                identities,
+            })
+        });
+        control::Usage {
+            rooms: rooms.collect(),
+        }
+    }
+}
