@@ -127,7 +127,7 @@ impl Edge {
         let external = external_ice;
         let ice = Arc::new(IceServers { turn, external });
         let livekit = longspan_livekit::Service::new(streams.clone(), webrtc.clone(), ice.clone());
-        let messages = Arc::new(Messages::new(rooms.clone(), limits.messages));
+        let messages = Messages::new(rooms.clone(), limits.messages);
         // Before the recorder, which answers for all jobs that are left.
         longspan_rtmp::serve_restreams(&streams);
         let ffmpeg = transcoding.ffmpeg.clone();

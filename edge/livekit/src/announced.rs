@@ -10,7 +10,7 @@ use livekit_protocol::{
 };
 use prost::Message;
 
-use crate::{roster::Roster, wire::Record};
+use crate::{view::Participants, wire::Record};
 
 /// About so many bytes of participants are one message.
 const BATCH: usize = 256 << 10;
@@ -21,7 +21,7 @@ const REMEMBERED: usize = 512;
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Announced {
-    participants: Roster,
+    participants: Participants,
     left: VecDeque<Arc<Record>>,
     levels: BTreeMap<String, f32>,
     version: u32,
@@ -35,7 +35,7 @@ pub(crate) struct Changes {
 }
 
 impl Announced {
-    pub fn participants(&self) -> &Roster {
+    pub fn participants(&self) -> &Participants {
         &self.participants
     }
 
@@ -49,10 +49,9 @@ impl Announced {
     }
 
     /// The next changes for the client with this identity. Call it until it returns `None`.
-    pub fn poll(&mut self, roster: &Roster, own: &str) -> Option<Changes> {
+    pub fn poll(&mut self, view: &Participants, own: &str) -> Option<Changes> {
         let is_current = |identity: &String, record: &Record| {
-            roster
-                .get(identity)
+            view.get(identity)
                 .is_some_and(|it| it.info.sid == record.info.sid && !it.is_hidden())
         };
         let (mut changes, mut bytes) = (Changes::default(), 0);
@@ -71,7 +70,7 @@ impl Announced {
         }
         self.left
             .drain(..self.left.len().saturating_sub(REMEMBERED));
-        for (identity, record) in roster
+        for (identity, record) in view
             .iter()
             .filter(|(it, record)| *it != own && !record.is_hidden())
         {
@@ -181,7 +180,7 @@ mod tests {
     use livekit_protocol::ParticipantPermission;
 
     use super::*;
-    use crate::roster::{merge, tests::session};
+    use crate::view::{merge, tests::session};
 
     fn told(infos: &[ParticipantInfo]) -> Vec<String> {
         let sign = |it: &ParticipantInfo| {
@@ -232,7 +231,7 @@ mod tests {
         }));
         let mut announced = Announced::default();
         while announced.poll(&merge(records.iter()), "me").is_some() {}
-        let batches = std::iter::from_fn(|| announced.poll(&Roster::new(), "me"));
+        let batches = std::iter::from_fn(|| announced.poll(&Participants::new(), "me"));
         let batches = Vec::from_iter(batches.map(|changes| changes.participants));
         for batches in [batches, announced.repeat()] {
             assert_eq!((batches.len(), batches.concat().len()), (4, 100));

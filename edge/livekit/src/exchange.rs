@@ -93,7 +93,7 @@ pub(crate) async fn follow_edges(service: Arc<Service>, meeting: Arc<Meeting>, r
     let (node, began) = (&service.streams.node, Instant::now());
     let (mut state, mut tasks) = (room.state(), HashMap::new());
     loop {
-        meeting.refresh(service.publishers(&room));
+        meeting.refresh(service.others(&room));
         let known = state.borrow_and_update().clone();
         if let Some(known) = known {
             let followed = meeting.set_edges(&Vec::from_iter(

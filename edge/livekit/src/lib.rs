@@ -11,7 +11,7 @@
 //!
 //! Pure: [`join`] and `claims` (a client's request and its token), `participant`, `publications`, `subscriptions` and
 //! `dynacast` (what it is, sends and gets), `announced` (what it has been told), [`data`] (its packets), [`sdp`],
-//! `roster` (everybody in a room), `backlog` (packets for other edges) and `wire` (the messages between edges).
+//! `view` (everybody in a room), `backlog` (packets for other edges) and `wire` (the messages between edges).
 
 mod admission;
 mod announced;
@@ -29,12 +29,12 @@ mod meeting;
 mod participant;
 mod publications;
 mod refusal;
-mod roster;
 pub mod sdp;
 mod service;
 mod session;
 mod socket;
 mod subscriptions;
+mod view;
 mod wire;
 
 pub use self::{

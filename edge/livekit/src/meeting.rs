@@ -1,4 +1,4 @@
-//! A room's participants as this edge knows them: its own, and those of the edges that it follows.
+//! The tracks, speakers and data packets of a room's participants: at this edge, and at the edges that it follows.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,8 +14,8 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     backlog::Backlog,
-    roster::{self, Roster},
     socket::Socket,
+    view::{self, Participants},
     wire::{Packet, Record, Status, Update},
 };
 
@@ -53,7 +53,7 @@ pub(crate) struct Meeting {
     state: Mutex<State>,
     /// Something is new for the edges that follow this one.
     pub changed: watch::Sender<()>,
-    pub roster: watch::Sender<Arc<Roster>>,
+    pub view: watch::Sender<Arc<Participants>>,
     /// The loudest first.
     pub speakers: watch::Sender<Arc<[SpeakerInfo]>>,
     /// Whether every other edge of the room has answered or failed once.
@@ -66,8 +66,8 @@ pub(crate) struct Meeting {
 pub(crate) struct State {
     /// By participant ID.
     sessions: BTreeMap<String, Local>,
-    /// Those who publish here by other protocols.
-    publishers: Vec<Arc<Record>>,
+    /// The room's members and publishers here that use other protocols.
+    others: Vec<Arc<Record>>,
     /// Counts the changes of both.
     pub revision: u64,
     pub backlog: Backlog,
@@ -107,7 +107,7 @@ impl State {
         self.sessions
             .values()
             .map(|local| &local.record)
-            .chain(&self.publishers)
+            .chain(&self.others)
     }
 
     /// Those among them who speak.
@@ -142,7 +142,7 @@ impl Meeting {
             epoch: rand::random::<u64>().max(1),
             state: Mutex::default(),
             changed: watch::Sender::default(),
-            roster: watch::Sender::default(),
+            view: watch::Sender::default(),
             speakers: watch::Sender::default(),
             is_complete: watch::Sender::new(false),
             following: Mutex::default(),
@@ -207,11 +207,11 @@ impl Meeting {
     }
 
     /// To be called several times a second.
-    pub fn refresh(&self, publishers: Vec<Record>) {
+    pub fn refresh(&self, others: Vec<Record>) {
         let mut state = self.state.lock();
         state.backlog.expire(Instant::now());
-        if !state.publishers.iter().map(|it| &**it).eq(&publishers) {
-            state.publishers = publishers.into_iter().map(Arc::new).collect();
+        if !state.others.iter().map(|it| &**it).eq(&others) {
+            state.others = others.into_iter().map(Arc::new).collect();
             self.local_changed(&mut state);
         }
     }
@@ -253,7 +253,7 @@ impl Meeting {
         remote.status = update.status.or(remote.status);
         state.edges.insert(edge.clone(), remote);
         if is_changed {
-            self.roster_changed(&state);
+            self.view_changed(&state);
         }
         if has_status {
             self.speakers_changed(&state);
@@ -262,7 +262,7 @@ impl Meeting {
             .packets
             .into_iter()
             .for_each(|packet| state.deliver(packet, ""));
-        // It may have as many publishers of other protocols.
+        // It may have as many users of other protocols.
         count <= 2 * MAX_PARTICIPANTS
     }
 
@@ -274,7 +274,7 @@ impl Meeting {
         };
         (remote.status, remote.is_tried) = (None, true);
         if is_lost && !std::mem::take(&mut remote.records).is_empty() {
-            self.roster_changed(&state);
+            self.view_changed(&state);
         }
         self.check_complete(&state);
         self.speakers_changed(&state);
@@ -293,16 +293,16 @@ impl Meeting {
     fn local_changed(&self, state: &mut State) {
         state.revision += 1;
         self.changed.send_replace(());
-        self.roster_changed(state);
+        self.view_changed(state);
     }
 
-    fn roster_changed(&self, state: &State) {
+    fn view_changed(&self, state: &State) {
         let remote = state
             .edges
             .values()
             .flat_map(|remote| remote.records.values());
-        self.roster
-            .send_replace(Arc::new(roster::merge(state.records().chain(remote))));
+        self.view
+            .send_replace(Arc::new(view::merge(state.records().chain(remote))));
         self.check_complete(state);
     }
 
@@ -386,7 +386,7 @@ impl Drop for Seat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::roster::tests::session;
+    use crate::view::tests::session;
 
     #[tokio::test]
     async fn an_addressed_packet_skips_only_edges_that_are_known_to_lack_its_recipient() {

@@ -11,7 +11,7 @@ use longspan_streams::Streams;
 use longspan_webrtc::{IceServers, Server};
 use parking_lot::Mutex;
 
-use crate::{meeting::Meeting, roster, wire::Record};
+use crate::{meeting::Meeting, view, wire::Record};
 
 /// LiveKit's protocol at one edge.
 pub struct Service {
@@ -22,7 +22,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Without `webrtc` it admits no client, but tells other edges of this one's publishers.
+    /// Without `webrtc` it admits no client, but tells other edges of this one's members and publishers.
     pub fn new(
         streams: Arc<Streams>,
         webrtc: Option<Arc<Server>>,
@@ -75,17 +75,21 @@ impl Service {
             .unwrap_or_default()
     }
 
-    /// Those who publish in a room at this edge by other protocols.
-    pub(crate) fn publishers(&self, room: &Room) -> Vec<Record> {
-        roster::publishers(&room.published(), &self.region())
+    /// Those who are in a room at this edge by other protocols; of a large room, only the publishers.
+    pub(crate) fn others(&self, room: &Room) -> Vec<Record> {
+        let (published, region) = (room.published(), self.region());
+        match room.is_large() {
+            true => view::others(std::iter::empty(), &published, &region),
+            false => room.with_roster(|roster| view::others(roster.members(), &published, &region)),
+        }
     }
 
-    /// Gives a meeting its publishers, without keeping the room in use. Returns the heights at which streams are read.
+    /// Gives a meeting these users, without keeping the room in use. Returns the heights at which streams are read.
     pub(crate) fn refresh(&self, meeting: &Meeting) -> BTreeMap<String, u32> {
         let room = self.streams.rooms.find(&meeting.room);
         meeting.refresh(
             room.as_ref()
-                .map(|room| self.publishers(room))
+                .map(|room| self.others(room))
                 .unwrap_or_default(),
         );
         room.map(|room| room.wanted_heights()).unwrap_or_default()

@@ -10,7 +10,7 @@ use livekit_protocol::{
 use longspan_media::Kind;
 use longspan_webrtc::{Sections, View};
 
-use crate::{publications::kind_of, roster::Roster, wire::Record};
+use crate::{publications::kind_of, view::Participants, wire::Record};
 
 /// Audio comes first, then screens, then what the client has already.
 // limit: tracks that a LiveKit client receives | connection | Further ones are not subscribed until one ends
@@ -100,7 +100,7 @@ impl Subscriptions {
     }
 
     /// Decides which tracks of the participants that it knows the client wants. Returns whose permission has changed.
-    pub fn update(&mut self, others: &Roster, own: &ParticipantInfo) -> Permissions {
+    pub fn update(&mut self, others: &Participants, own: &ParticipantInfo) -> Permissions {
         let can_subscribe = own.permission.as_ref().is_some_and(|it| it.can_subscribe);
         let (mut known, mut wanted, mut denied) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
         for record in others.values() {
@@ -299,7 +299,7 @@ mod tests {
     use livekit_protocol::{ParticipantPermission, SubscriptionPermission, TrackPermission};
 
     use super::*;
-    use crate::roster::{merge, tests::session};
+    use crate::view::{merge, tests::session};
 
     fn update(all: &mut Subscriptions, records: &[Arc<Record>]) -> Permissions {
         let permission = ParticipantPermission {

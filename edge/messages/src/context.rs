@@ -17,12 +17,6 @@ pub(crate) struct Context {
     members: Pool,
 }
 
-/// One of the [`Limits::members`] that may be connected, until dropped.
-pub(crate) struct MemberSlot {
-    pub(crate) context: Arc<Context>,
-    _counted: Slot,
-}
-
 impl Context {
     pub(crate) fn new(rooms: Arc<Rooms>, limits: Limits) -> Context {
         Context {
@@ -39,12 +33,9 @@ impl Context {
         self.members.used()
     }
 
-    /// `None` at the limit.
-    pub(crate) fn slot(self: &Arc<Self>, tenant: &str) -> Option<MemberSlot> {
-        Some(MemberSlot {
-            _counted: self.members.take(tenant)?,
-            context: self.clone(),
-        })
+    /// One of the [`Limits::members`] that may be connected; `None` at the limit.
+    pub(crate) fn slot(&self, tenant: &str) -> Option<Slot> {
+        self.members.take(tenant)
     }
 
     /// How long a room is followed after its last member left: nobody reconnects to an edge that admits nobody.

@@ -20,7 +20,7 @@ use longspan_proto::{
 };
 use longspan_relay::node::Call;
 use longspan_roomlog::journal::Reporter;
-use longspan_rooms::{Room, Rooms, participants::Change};
+use longspan_rooms::{Room, Rooms, roster::Change};
 use longspan_task::essential;
 use parking_lot::Mutex;
 use tokio::{

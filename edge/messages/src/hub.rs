@@ -14,7 +14,7 @@ use longspan_proto::{
 };
 use longspan_relay::node::{Handle, RoomView};
 use longspan_roomlog::Retention;
-use longspan_rooms::{CountGuard, Room};
+use longspan_rooms::{CountGuard, Room, pools::Slot};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -32,10 +32,7 @@ use super::{
     view::{Cursor, Next, View},
     wire::{self, Encoding},
 };
-use crate::{
-    context::{Context, MemberSlot},
-    limits::Limits,
-};
+use crate::{context::Context, limits::Limits};
 
 pub(super) use self::state::LeaderResponse;
 
@@ -82,11 +79,9 @@ pub(super) enum NotQueued {
 pub(super) struct Membership {
     pub hub: Arc<Hub>,
     pub key: MemberKey,
-    /// The name under which presence reports the member.
-    reported_name: Option<Arc<str>>,
     pub responses: mpsc::Receiver<LeaderResponse>,
     pub writer: Arc<MemberWriter>,
-    slot: MemberSlot,
+    _slot: Slot,
     _in_room: CountGuard,
 }
 
@@ -94,25 +89,9 @@ impl Drop for Membership {
     fn drop(&mut self) {
         let mut state = self.hub.lock();
         state.leave(self.key);
-        if let Some(name) = &self.reported_name {
-            let now = self.slot.context.clock.now();
-            state.presence.leave(now, name);
-            self.hub.has_requests.notify_one();
-        }
         state
             .sessions
             .retain(|_, progress| progress.member != self.key);
-    }
-}
-
-impl Membership {
-    /// Reports the member as present from now on.
-    pub fn report_presence(&mut self, name: &Arc<str>) {
-        if self.reported_name.is_none() {
-            self.reported_name = Some(name.clone());
-            self.hub.lock().presence.join(name.clone());
-            self.hub.has_requests.notify_one();
-        }
     }
 }
 
@@ -138,7 +117,18 @@ impl Hub {
 
     /// Whether it has neither members nor followers.
     pub fn is_unused(&self) -> bool {
-        self.lock().local_members() == 0 && self.followers.is_closed()
+        self.is_empty() && self.followers.is_closed()
+    }
+
+    /// Whether no member is connected to it, or has to be reported by it.
+    fn is_empty(&self) -> bool {
+        self.room.with_roster(|it| it.member_counts().present) == 0
+            && self.lock().local_members() == 0
+    }
+
+    /// Reports the room's members anew.
+    pub fn members_changed(&self) {
+        self.has_requests.notify_one();
     }
 
     /// Notifies of new messages, and keeps the hub in use.
@@ -154,7 +144,7 @@ impl Hub {
         self: &Arc<Self>,
         key: MemberKey,
         name: Arc<str>,
-        slot: MemberSlot,
+        slot: Slot,
         writer: MemberWriter,
     ) -> Membership {
         let (sender, responses) = mpsc::channel(RESPONSE_QUEUE);
@@ -168,10 +158,10 @@ impl Hub {
         Membership {
             hub: self.clone(),
             key,
-            reported_name: None,
+
             responses,
             writer,
-            slot,
+            _slot: slot,
             _in_room: self.room.member(),
         }
     }
@@ -265,12 +255,11 @@ impl Hub {
                 let (n, why) = (request.n, state.why_no_leader());
                 state.respond(request.member, LeaderResponse::Unavailable { n, why });
             }
-            let is_empty = state.local_members() == 0;
             drop(state);
             if is_stalled {
                 self.call_stalled.notify_one();
             }
-            idle = if is_empty {
+            idle = if self.is_empty() {
                 idle + TICK
             } else {
                 Duration::ZERO

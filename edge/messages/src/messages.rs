@@ -21,6 +21,7 @@ use longspan_relay::node::IncomingQuery;
 use longspan_rooms::{
     Permit, Protocol, Room, Rooms, TooMany,
     drain::{AdmissionState, GoingAway},
+    pools::Slot,
 };
 use longspan_task::essential;
 use metrics::{Unit, describe_counter, describe_histogram};
@@ -31,7 +32,7 @@ use tokio::{
 };
 
 use crate::{
-    context::{Context, MemberSlot},
+    context::Context,
     events::Events,
     follower::Follower,
     goaway::GoAway,
@@ -96,7 +97,7 @@ pub enum JoinRefused {
 
 impl Messages {
     /// Its tasks end when the edge stops.
-    pub fn new(rooms: Arc<Rooms>, limits: Limits) -> Messages {
+    pub fn new(rooms: Arc<Rooms>, limits: Limits) -> Arc<Messages> {
         describe_histogram!(
             "longspan_log_ack_seconds",
             Unit::Seconds,
@@ -120,11 +121,20 @@ impl Messages {
             Some(hub.send_direct(message))
         };
         let _ = rooms.direct.set(Box::new(move |it| send(it).unwrap_or(0)));
-        Messages {
-            context: Arc::new(Context::new(rooms, limits)),
+        let messages = Arc::new(Messages {
+            context: Arc::new(Context::new(rooms.clone(), limits)),
             hubs,
             next_key: AtomicU64::new(1),
+        });
+        if limits.presence {
+            let weak = Arc::downgrade(&messages);
+            rooms.observe_members(Box::new(move |room| {
+                if let Some(messages) = weak.upgrade() {
+                    messages.with_hub(room.clone(), |hub| hub.members_changed());
+                }
+            }));
         }
+        messages
     }
 
     /// Admits a member and serves its WebSocket. `socket`: the connection, if the room's hub may write to it
@@ -160,7 +170,6 @@ impl Messages {
                 let Access {
                     room: room_name,
                     grants,
-                    hidden,
                     ..
                 } = permit.access.clone();
                 let member = Member::new(
@@ -180,7 +189,7 @@ impl Messages {
                         .with_history(history)
                         .with_display_name(&permit.access.name),
                     membership,
-                    hidden,
+                    permit: &permit,
                     rights: permit.rights(),
                 };
                 connection.run(permit.ended()).await;
@@ -193,7 +202,7 @@ impl Messages {
         self: &Arc<Self>,
         room: Arc<Room>,
         name: Arc<str>,
-        slot: MemberSlot,
+        slot: Slot,
         writer: MemberWriter,
     ) -> Membership {
         let key = MemberKey(self.next_key.fetch_add(1, Ordering::Relaxed));

@@ -1,30 +1,20 @@
-//! Reports the members of a room that are at this edge to the room's log
-//! (docs/decisions/members.md). Pure.
+//! Reports the members in a room's [`Roster`] at this edge to the room's log (docs/decisions/members.md). Pure.
 //!
-//! Contract: call [`Reporter::join`] and [`Reporter::leave`] for each connection, pass on the log's
-//! answers and the room's size, and send what [`Reporter::poll`] returns, again at
-//! [`Reporter::poll_timeout`]. A roster is complete by itself; the newest one is repeated until the
-//! log has acknowledged it.
+//! Contract: pass on the log's answers and the room's size, and send what [`Reporter::poll`] returns: when the members
+//! change, and at [`Reporter::poll_timeout`]. A roster is complete by itself; the newest one is repeated until the log
+//! has acknowledged it.
 
-use std::{
-    collections::{BTreeMap, VecDeque, hash_map::RandomState},
-    hash::BuildHasher,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::hash_map::RandomState, hash::BuildHasher, time::Duration};
 
 use longspan_proto::{
     ids::SessionId,
     time::Time,
     wire::{
         room::Request,
-        roster::{MAX_NAMES, MAX_NAMES_BYTES, Roster},
+        roster::{self, MAX_NAMES, MAX_NAMES_BYTES},
     },
 };
-
-/// A member without a connection is reported as gone after this long, so that a reconnect goes
-/// unnoticed. The client pauses for less before it tries again.
-const RECONNECT_GRACE: Duration = Duration::from_secs(3);
+use longspan_rooms::roster::{MemberCounts, Roster};
 
 /// The least time between two rosters. All changes in between are reported together.
 const ROSTER_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,14 +36,12 @@ const SAMPLE: usize = 20;
 #[derive(Debug)]
 pub struct Reporter {
     session: SessionId,
-    here: BTreeMap<Arc<str>, Connections>,
-    /// Members without a connection and since when, the oldest first; also those that have
-    /// reconnected since.
-    disconnected: VecDeque<(Time, Arc<str>)>,
+    /// The members at the last poll.
+    here: MemberCounts,
     /// Hashes names to choose the sample: random, but the same from one roster to the next.
     sample_hasher: RandomState,
-    joins: u64,
-    leaves: u64,
+    /// The leaves before the first roster, which the log is not told.
+    earlier_leaves: u64,
     /// The version of the newest roster; 0 before the first.
     version: u64,
     /// Whether it named all members.
@@ -71,24 +59,15 @@ pub struct Reporter {
     room_count: Option<u64>,
 }
 
-#[derive(Debug)]
-struct Connections {
-    open: usize,
-    /// Since when there is no connection.
-    closed_at: Option<Time>,
-}
-
 impl Reporter {
     /// A reporter without members. `session` is random and identifies this run of this edge in this
     /// room.
     pub fn new(session: SessionId) -> Reporter {
         Reporter {
             session,
-            here: BTreeMap::new(),
-            disconnected: VecDeque::new(),
+            here: MemberCounts::default(),
             sample_hasher: RandomState::new(),
-            joins: 0,
-            leaves: 0,
+            earlier_leaves: 0,
             version: 0,
             is_complete: true,
             roster_at: Time::ZERO,
@@ -97,32 +76,6 @@ impl Reporter {
             last_sent: None,
             last_is_heartbeat: false,
             room_count: None,
-        }
-    }
-
-    /// A connection of a member joined.
-    pub fn join(&mut self, name: Arc<str>) {
-        let new = !self.here.contains_key(&name);
-        let here = self.here.entry(name).or_insert(Connections {
-            open: 0,
-            closed_at: None,
-        });
-        here.open += 1;
-        here.closed_at = None;
-        if new {
-            self.joins += 1;
-            self.changed = true;
-        }
-    }
-
-    /// A connection of a member ended.
-    pub fn leave(&mut self, now: Time, name: &Arc<str>) {
-        if let Some(here) = self.here.get_mut(name) {
-            here.open = here.open.saturating_sub(1);
-            if here.open == 0 {
-                here.closed_at = Some(now);
-                self.disconnected.push_back((now, name.clone()));
-            }
         }
     }
 
@@ -155,15 +108,19 @@ impl Reporter {
     }
 
     /// What to send now.
-    pub fn poll(&mut self, now: Time) -> Option<Request> {
-        self.remove_disconnected(now);
+    pub fn poll(&mut self, now: Time, roster: &Roster) -> Option<Request> {
+        let here = roster.member_counts();
+        if self.version == 0 {
+            (self.here.leaves, self.earlier_leaves) = (here.leaves, here.leaves);
+        }
+        self.changed |= std::mem::replace(&mut self.here, here) != here;
         let is_outdated = self.is_outdated();
         if is_outdated && now >= self.roster_due() {
             self.version += 1;
             self.roster_at = now;
             self.is_complete = self.can_name_all();
             self.changed = false;
-            return Some(self.roster(now));
+            return Some(self.roster(now, roster));
         }
         // An outdated roster is not repeated: a newer one follows.
         if self.is_idle() || now < self.heartbeat_due() {
@@ -176,51 +133,27 @@ impl Reporter {
                 let session = self.session;
                 Some(Request::Heartbeat { session })
             }
-            false => Some(self.roster(now)),
+            false => Some(self.roster(now, roster)),
         }
     }
 
     /// When to call [`Reporter::poll`] again.
     pub fn poll_timeout(&self) -> Option<Time> {
-        let closed_at = self
-            .disconnected
-            .front()
-            .map(|(closed_at, _)| *closed_at + RECONNECT_GRACE);
         let roster_due = self.is_outdated().then(|| self.roster_due());
         let heartbeat_due = (!self.is_idle()).then(|| self.heartbeat_due());
-        [closed_at, roster_due, heartbeat_due]
-            .into_iter()
-            .flatten()
-            .min()
+        [roster_due, heartbeat_due].into_iter().flatten().min()
     }
 
     /// Whether nobody is here and the log knows it.
     fn is_idle(&self) -> bool {
         let known = self.version == 0 || self.acknowledged == self.version;
-        self.here.is_empty() && known
-    }
-
-    fn remove_disconnected(&mut self, now: Time) {
-        while let Some((closed_at, name)) = self.disconnected.front()
-            && now >= *closed_at + RECONNECT_GRACE
-        {
-            if self
-                .here
-                .get(name)
-                .is_some_and(|here| here.closed_at == Some(*closed_at))
-            {
-                self.here.remove(name);
-                self.leaves += 1;
-                self.changed = true;
-            }
-            self.disconnected.pop_front();
-        }
+        self.here.present == 0 && known
     }
 
     /// Whether a new roster would differ from the newest one.
     fn is_outdated(&self) -> bool {
         let names_differ = || self.version > 0 && self.is_complete != self.can_name_all();
-        self.changed || (!self.here.is_empty() && names_differ())
+        self.changed || (self.here.present > 0 && names_differ())
     }
 
     fn roster_due(&self) -> Time {
@@ -245,32 +178,29 @@ impl Reporter {
             None => MAX_NAMED,
             Some(_) => MAX_NAMED_AGAIN,
         };
-        let is_large = self.here.len() as u64 > MAX_NAMED
+        let is_large = self.here.present > MAX_NAMED
             || self.room_count.is_some_and(|room_count| room_count > limit);
-        // The sum is computed last: few rooms have names that long.
-        !is_large && self.here.keys().map(|name| name.len()).sum::<usize>() <= MAX_NAMES_BYTES
+        !is_large && self.here.bytes <= MAX_NAMES_BYTES
     }
 
-    fn roster(&mut self, now: Time) -> Request {
+    fn roster(&mut self, now: Time, roster: &Roster) -> Request {
         self.last_sent = Some(now);
         self.last_is_heartbeat = false;
-        let mut sorted: Vec<(u64, &Arc<str>)> = self
-            .here
-            .keys()
-            .map(|name| (self.sample_hasher.hash_one(name), name))
-            .collect();
+        let hashed = |name| (self.sample_hasher.hash_one(name), name);
+        let mut sorted = Vec::from_iter(roster.members().map(|it| hashed(it.identity)));
         sorted.sort_unstable();
         let names = match self.is_complete {
             true => sorted.len(),
             false => SAMPLE,
         };
-        Request::Roster(Roster {
+        let leaves = self.here.leaves - self.earlier_leaves;
+        Request::Roster(roster::Roster {
             session: self.session,
             version: self.version,
             whole: self.is_complete,
-            count: self.here.len() as u64,
-            joins: self.joins,
-            leaves: self.leaves,
+            count: self.here.present,
+            joins: self.here.present + leaves,
+            leaves,
             names: sorted
                 .iter()
                 .take(names)

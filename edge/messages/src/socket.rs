@@ -9,7 +9,7 @@ use axum::{
 use longspan_access::auth::Denied;
 use longspan_proto::wire::room::Request;
 use longspan_rooms::{
-    RightsWatch,
+    Permit, RightsWatch,
     metrics::{Session, rejected},
 };
 use metrics::counter;
@@ -70,8 +70,7 @@ pub(crate) struct Connection<'a> {
     pub(crate) encoding: Encoding,
     pub(crate) member: Member,
     pub(crate) membership: Membership,
-    /// Whether presence leaves this member out.
-    pub(crate) hidden: bool,
+    pub(crate) permit: &'a Permit,
     pub(crate) rights: RightsWatch,
 }
 
@@ -97,7 +96,7 @@ impl Connection<'_> {
         let mut timer = Box::pin(sleep_until(
             self.context.clock.instant(self.member.poll_timeout()),
         ));
-        let mut more = false;
+        let (mut more, mut listing) = (false, None);
         loop {
             let actions = tokio::select! {
                 frame = self.socket.recv() => self.receive(frame).await?,
@@ -129,8 +128,10 @@ impl Connection<'_> {
             let now = self.context.clock.now();
             let actions = self.membership.hub.view(|view| self.member.poll(now, view));
             more = !actions.is_empty();
-            if let Some(name) = self.member.joined_name().filter(|_| !self.hidden) {
-                self.membership.report_presence(name);
+            if let Some(name) = self.member.joined_name()
+                && !self.permit.access.hidden
+            {
+                listing.get_or_insert_with(|| self.context.rooms.list(self.permit, name));
             }
             self.perform(actions).await?;
             // Only an earlier deadline resets the timer. If the deadline has moved later, the timer

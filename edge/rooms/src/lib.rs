@@ -5,7 +5,7 @@
 //! ```
 //!
 //! * [`Rooms::authorize`] applies `longspan-access` and the room's limits. Its [`Permit`] says when the session ends.
-//! * A [`Room`] has its state from the controllers, and its [`participants`].
+//! * A [`Room`] has its state from the controllers, and its [`roster`].
 //! * Users who are to be served elsewhere: [`steering`], [`drain`] and [`cdn`].
 //! * What each user costs and gets: [`metrics`] and [`sessions`].
 
@@ -15,10 +15,10 @@ pub mod clock;
 pub mod controller;
 pub mod drain;
 pub mod metrics;
-pub mod participants;
 mod permit;
 mod protocol;
 mod rooms;
+pub mod roster;
 pub mod sessions;
 pub mod steering;
 
@@ -27,5 +27,6 @@ pub use longspan_relay::pools;
 pub use permit::{Permit, RightsWatch};
 pub use protocol::Protocol;
 pub use rooms::{
-    Arrivals, Config, CountGuard, OnAir, Origin, Published, Room, Rooms, TooMany, Usage, origin,
+    Arrivals, Attendance, Config, CountGuard, OnAir, Origin, Published, Room, Rooms, TooMany,
+    Usage, origin,
 };

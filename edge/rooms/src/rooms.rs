@@ -10,7 +10,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -38,15 +38,14 @@ use serde::Serialize;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub(crate) use self::attendance::Attendance;
 use self::telemetry::Unreported;
 pub use self::{
-    attendance::Observer,
+    attendance::{Attendance, MemberObserver, Observer},
     on_air::{OnAir, Published},
 };
 use crate::{
     drain::Admission,
-    participants::{Elsewhere, Participants},
+    roster::{Elsewhere, Roster},
     sessions::Sessions,
     steering::{self, Steering},
 };
@@ -111,6 +110,7 @@ pub struct Rooms {
     /// By tenant. Locked before anything else.
     tenants_elsewhere: Mutex<HashMap<String, Elsewhere>>,
     observer: OnceLock<Observer>,
+    member_observer: OnceLock<MemberObserver>,
     /// Bytes of recordings since the last rows.
     replayed: Mutex<HashMap<RoomName, u64>>,
     /// Rows of what has ended since the last batch. Nothing else is locked under it.
@@ -142,7 +142,8 @@ pub struct Room {
     pub transcoded_ms: AtomicU64,
     /// Both in bit/s, between the last two sweeps.
     bps: AtomicU64,
-    participants: Mutex<Participants>,
+    roster: Mutex<Roster>,
+    is_large: AtomicBool,
     /// Counts changes of the paths on which its streams arrive.
     changes: watch::Sender<u64>,
     /// One for each reader of its streams.
@@ -231,6 +232,7 @@ impl Rooms {
             open: Mutex::default(),
             tenants_elsewhere: Mutex::default(),
             observer: OnceLock::new(),
+            member_observer: OnceLock::new(),
             replayed: Mutex::default(),
             pending: Mutex::default(),
         }
@@ -267,7 +269,8 @@ impl Rooms {
             received: AtomicU64::new(0),
             transcoded_ms: AtomicU64::new(0),
             bps: AtomicU64::new(0),
-            participants: Mutex::default(),
+            roster: Mutex::default(),
+            is_large: AtomicBool::new(false),
             changes: watch::Sender::new(0),
             arrivals: Mutex::default(),
             published: Mutex::default(),
@@ -302,7 +305,7 @@ impl Rooms {
                 ((bytes - before) as f64 * 8.0 / seconds) as u64,
                 Ordering::Relaxed,
             );
-            if Arc::strong_count(room) > 1 || room.participants.lock().count() > 0 {
+            if Arc::strong_count(room) > 1 || room.roster.lock().count() > 0 {
                 entry.idle = None;
                 return true;
             }
@@ -477,7 +480,7 @@ impl Room {
         self.viewers.load(Ordering::Relaxed)
     }
 
-    /// Members of the room's messages at this edge.
+    /// The connections of members at this edge.
     pub fn members(&self) -> u32 {
         self.members.load(Ordering::Relaxed)
     }
@@ -487,7 +490,7 @@ impl Room {
         CountGuard::new(self.clone(), |room| &room.viewers)
     }
 
-    /// Counts a member of the room's messages until the guard is dropped.
+    /// Counts a member's connection until the guard is dropped.
     pub fn member(self: &Arc<Room>) -> CountGuard {
         CountGuard::new(self.clone(), |room| &room.members)
     }

@@ -17,7 +17,7 @@ export { isEarly, isFinal, isFull, startTime } from "./refusals.js";
 export { replay, Replay, type Download, type ReplayEvent, type ReplayOptions, type ReplayPhase, type ReplayViewer } from "./replay.js";
 export { listRecordings, type Recording, type RecordingsOptions } from "./replay/files.js";
 export type { Outline } from "./replay/manifest.js";
-export { RoomAdmin, type Applied, type Permissions, type RoomAdminOptions } from "./room-admin.js";
+export { RoomAdmin, type Applied, type Participant, type Permissions, type RoomAdminOptions } from "./room-admin.js";
 export { CAMERA, openAvailableMedia, openMedia, type AvailableMedia } from "./media/devices.js";
 export { publish, Publisher, type PublishEvent, type PublishOptions, type PublishPhase } from "./media/publish.js";
 export { SharedSession, type SharedSessionOptions } from "./media/shared-session.js";

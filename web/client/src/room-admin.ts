@@ -26,6 +26,9 @@ export interface Permissions {
 /** A change that is stored. The `unreached` edges enforce it when they reach a controller again, or are upgraded. */
 export interface Applied { unreached: { edge: string; reason: string }[] }
 
+/** An identity with a session in the room, at any edge and by any protocol. */
+export interface Participant { identity: string; name: string; protocols: string[]; streams: string[] }
+
 /** Time limit for one edge's response, which waits for the confirmation of all others. */
 const ANSWER_MS = 8_000;
 /** Most edges that one request is sent to. */
@@ -39,6 +42,11 @@ export class RoomAdmin {
 
   /** Updates the edge URLs, in order of preference. */
   use(urls: string[]): void { this.urls = [...urls]; }
+
+  /** Up to 1,000 participants, by identity. `next` is `after` for the next page. Those at `unreached` edges are missing. */
+  participants(after = ""): Promise<Applied & { participants: Participant[]; next: string | null }> {
+    return this.request(["participants"], `?limit=1000&after=${encodeURIComponent(after)}`, {});
+  }
 
   /** Allows or forbids publishing, also in open sessions. */
   permit(identity: string, permissions: Permissions): Promise<Applied> { return this.post(["participants", identity, "permissions"], permissions); }
@@ -63,7 +71,9 @@ export class RoomAdmin {
 
   async stopRecording(): Promise<void> { await this.post(["recordings", "stop"], {}); }
 
-  private async post(path: string[], body: object): Promise<Applied> {
+  private post(path: string[], body: object): Promise<Applied> { return this.request(path, "", { method: "POST", body: JSON.stringify(body) }); }
+
+  private async request<T extends Applied>(path: string[], query: string, init: RequestInit): Promise<T> {
     const { room, token } = this.options;
     // A URL cannot have such a segment: the request would go to another route.
     if (path.some((it) => /^\.{0,2}$/.test(it))) throw new LongspanError("bad_request", 'a name must not be empty, "." or ".."');
@@ -72,8 +82,8 @@ export class RoomAdmin {
     let failure: LongspanError | undefined;
     for (const edge of this.urls.slice(0, MAX_ATTEMPTS)) {
       try {
-        const response = await fetch(`${httpOf(edge)}/api/v1/rooms/${route}`, { method: "POST", headers, body: JSON.stringify(body), signal: requestTimeout(ANSWER_MS) });
-        if (response.ok) return response.status === 204 ? { unreached: [] } : await response.json() as Applied;
+        const response = await fetch(`${httpOf(edge)}/api/v1/rooms/${route}${query}`, { ...init, headers, signal: requestTimeout(ANSWER_MS) });
+        if (response.ok) return (response.status === 204 ? { unreached: [] } : await response.json()) as T;
         const { status, code, message } = await refusal(response);
         if (code === "unknown_path") continue;
         failure = new LongspanError(code, message, undefined, status >= 500 || failure !== undefined);

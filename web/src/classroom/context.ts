@@ -4,6 +4,7 @@ import type { DeviceState, Status, Vote } from "../../client/src/classroom";
 import { type Client, isEarly, isFinal, isFull, type Message, type Presence, type Replay } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import type { Group } from "./breakout";
+import type { AppUsers } from "./app-users";
 import type { Moderation } from "./moderation";
 import { GUEST } from "./roster";
 import { t } from "./text";
@@ -36,6 +37,7 @@ export interface LessonContext {
   readonly room: string;
   /** The breakout room that this page is in; null: the main room. */
   readonly group: Group | null;
+  readonly appUsers: AppUsers;
   readonly present: Presence;
   /** The present members. */
   readonly roster: ReadonlyMap<string, Status>;

@@ -35,12 +35,12 @@ export class Groups {
     }
   }
 
-  /** Distributes the present members evenly, without the teacher. */
+  /** Distributes the present members evenly, without the teacher and those whose application has no breakout rooms. */
   private async send(): Promise<void> {
     const { room, names, roster } = this.lesson;
     const count = Number(this.count.value);
     const rooms = Array.from({ length: count }, (_, i) => ({ room: `${room}-${i + 1}`, title: t("group", i + 1) }));
-    const members = [...roster.keys()].filter((member) => !names.includes(member));
+    const members = [...roster.keys()].filter((member) => !names.includes(member) && !this.lesson.appUsers.has(member));
     // Seats first: without one, a member may enter any group.
     await Promise.all(members.map((member, i) => this.lesson.publish(schema.seat(member, { room: `${room}-${i % count + 1}` }))));
     await this.lesson.moderation.openGroups(members);

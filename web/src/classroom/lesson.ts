@@ -9,6 +9,7 @@ import { byId, element } from "../shared/dom";
 import { holdsFocus } from "../shared/focus";
 import { Tabs } from "../shared/tabs";
 import { userToken } from "./api";
+import { AppUsers } from "./app-users";
 import { Board } from "./board";
 import { type Group, groupsFor } from "./breakout";
 import { Captions } from "./captions";
@@ -47,6 +48,7 @@ export class Lesson implements LessonContext {
   private startsMs: number | null = null;
   /** Why the recording that the page was opened for cannot be played. */
   failure: string | null = null;
+  readonly appUsers = new AppUsers(() => this.update());
   readonly moderation = new Moderation(this, (text) => this.alert(text));
   private client: Client | null = null;
   private livePresent = NOBODY;
@@ -93,7 +95,7 @@ export class Lesson implements LessonContext {
   nameOf(member: string, claimed?: unknown): string {
     // No member has the name "": it is the backend.
     const given = userToken === null || member === "" ? claimed ?? this.roster.get(member)?.name : null;
-    return schema.nameOf(this.state, member) || (typeof given === "string" && given) || shortName(member);
+    return schema.nameOf(this.state, member) || (typeof given === "string" && given) || this.appUsers.nameOf(member) || shortName(member);
   }
 
   /** Joins a room, or moves to the first of these edges. */
@@ -254,9 +256,16 @@ export class Lesson implements LessonContext {
       const isListed = this.livePresent.isWhole && this.livePresent.members.includes(this.me);
       if (this.me && (isListed || this.liveState.has(`stage/${this.me}`))) this.introduce();
       if (this.log && this.isTeacher) this.moderation.update();
+      if (this.moderation.admin && this.livePresent.isWhole) this.appUsers.update(this.moderation.admin, this.livePresent.members.filter((it) => this.mayUseApp(it)));
       this.changed();
       this.draw();
     });
+  }
+
+  /** This page gives its member's name, and publishes only on stage. */
+  private mayUseApp(member: string): boolean {
+    const isUninvited = this.streams.has(schema.streamOf(member)) && !this.liveState.has(`stage/${member}`);
+    return member !== this.me && (isUninvited || this.appUsers.has(member) || schema.nameOf(this.liveState, member) === null);
   }
 
   /** Draws everything again, at most once a frame. */

@@ -77,7 +77,7 @@ export class People {
     const found = others.filter(({ name }) => name.toLowerCase().includes(wanted)).sort((a, b) => a.name.localeCompare(b.name));
     const more = wanted ? found.length - MAX_LISTED : this.lesson.present.isWhole ? others.length - MAX_LISTED : this.lesson.present.count - others.length;
     list("members", "nobodyElse", [
-      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, [member !== me && !group && !status.group && invite()])),
+      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, [member !== me && !group && !status.group && invite(), this.isUninvited(member) && this.button("mute", "mute")])),
       ...(more > 0 ? [h("li", { class: "none" }, t("more", more))] : []),
     ]);
   }
@@ -108,6 +108,12 @@ export class People {
 
   private button(action: Action, text: Key, attributes = {}): Child {
     return this.lesson.isTeacher && h("button", { type: "button", "data-action": action, ...attributes }, t(text));
+  }
+
+  /** An application publishes without waiting for an invitation. */
+  private isUninvited(member: string): boolean {
+    const { appUsers, state, streams, me } = this.lesson;
+    return member !== me && appUsers.has(member) && streams.has(schema.streamOf(member)) && !state.has(`stage/${member}`);
   }
 
   private nameOf(member: string, given?: unknown): string { return this.lesson.nameOf(member, given); }
@@ -151,6 +157,7 @@ export class People {
   private setAllMuted(isMuted: boolean): void {
     const { state, me } = this.lesson;
     void this.lesson.publish(schema.mute(isMuted ? { all: true, except: [me] } : null));
+    for (const member of this.lesson.roster.keys()) if (isMuted && this.isUninvited(member)) void this.allowAudio(member, false);
     for (const { member, stage } of schema.stageOf(state)) {
       const isTeacher = member === me || state.get(`stage/${member}`)?.from === member;
       if (!isTeacher && stage.audio === isMuted) void this.allowAudio(member, !isMuted);
@@ -160,7 +167,8 @@ export class People {
   private async allowAudio(member: string, audio: boolean): Promise<void> {
     const permitted = this.lesson.moderation.allowAudio(member, audio);
     if (audio) await permitted;
-    const message = schema.allowAudio(this.lesson.state, member, audio);
+    // The stage records who is muted.
+    const message = this.isUninvited(member) ? schema.stage(member, { audio, video: true }) : schema.allowAudio(this.lesson.state, member, audio);
     if (message) void this.lesson.publish(message);
   }
 }

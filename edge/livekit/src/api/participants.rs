@@ -22,7 +22,7 @@ use crate::{
     Service, data,
     exchange::{self, Failure},
     participant::rights_of,
-    roster::{self, Roster},
+    view::{self, Participants},
     wire::{Record, Reply, Request},
 };
 
@@ -39,9 +39,9 @@ fn unavailable(why: impl ToString) -> TwirpError {
     TwirpError::new("unavailable", why)
 }
 
-fn only_publishes(identity: &str) -> TwirpError {
+fn other_protocol(identity: &str) -> TwirpError {
     let why = format!(
-        "{identity} publishes by RTMP or WHIP; it can only be removed, or have its permission changed"
+        "{identity} uses another protocol; it can only be removed, or have its permission changed"
     );
     TwirpError::new("failed_precondition", why)
 }
@@ -101,9 +101,9 @@ impl Service {
 
 impl Visit<'_> {
     /// The participants with which the edges answer.
-    async fn ask(&self, request: Request) -> Result<Roster, TwirpError> {
+    async fn ask(&self, request: Request) -> Result<Participants, TwirpError> {
         let Some((room, edges)) = &self.room else {
-            return Ok(Roster::new());
+            return Ok(Participants::new());
         };
         let asked = edges
             .iter()
@@ -114,7 +114,7 @@ impl Visit<'_> {
                 TwirpError::new("failed_precondition", reply.error)
             })?));
         }
-        Ok(roster::merge(records.iter()))
+        Ok(view::merge(records.iter()))
     }
 
     async fn ask_edge(
@@ -183,15 +183,15 @@ impl Visit<'_> {
         let changes_profile = !(request.name.is_empty()
             && request.metadata.is_empty()
             && request.attributes.is_empty());
-        if before.is_publisher_only() && changes_profile {
-            return Err(only_publishes(&identity));
+        if before.has_other_protocol() && changes_profile {
+            return Err(other_protocol(&identity));
         }
         if let Some(rights) = request.permission.as_ref().map(rights_of) {
             let body =
                 json!({"audio": rights.audio, "video": rights.video, "messages": rights.messages});
             self.moderate(&identity, "permissions", body).await?;
         }
-        match before.is_publisher_only() {
+        match before.has_other_protocol() {
             true => Ok(ParticipantInfo {
                 permission: request.permission,
                 ..before.info
@@ -213,7 +213,7 @@ impl Visit<'_> {
                 .get(&identity)
                 .await
                 .err()
-                .unwrap_or_else(|| only_publishes(&identity)));
+                .unwrap_or_else(|| other_protocol(&identity)));
         };
         let track = record
             .info

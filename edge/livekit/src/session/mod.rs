@@ -22,7 +22,7 @@ use livekit_protocol::{
 };
 use longspan_access::auth::Denied;
 use longspan_rooms::{
-    CountGuard, Permit, RightsWatch, Room,
+    Attendance, CountGuard, Permit, RightsWatch, Room,
     clock::sleep_until_some,
     drain::AdmissionState,
     metrics::{self, rejected},
@@ -113,6 +113,8 @@ pub(crate) struct Session {
     ticket: Ticket,
     refreshed: Option<Instant>,
 
+    /// Shows it to the members of other protocols, unless it is hidden.
+    listing: Option<Attendance>,
     _member: CountGuard,
     _connection: Option<Arc<Slot>>,
 }
@@ -204,8 +206,8 @@ impl Session {
 
     async fn serve(&mut self) -> Result<std::convert::Infallible, End> {
         let (meeting, streams) = (self.seat.meeting.clone(), self.service.streams.clone());
-        let (mut roster, mut speakers, mut room) = (
-            meeting.roster.subscribe(),
+        let (mut view, mut speakers, mut room) = (
+            meeting.view.subscribe(),
             meeting.speakers.subscribe(),
             self.room.state(),
         );
@@ -232,7 +234,7 @@ impl Session {
                 event = next(self.other_events.as_mut()) => self.handle_event(event, 1)?,
                 Some(mail) = self.seat.mail.recv() => self.handle_mail(mail).await?,
                 Some(report) = self.attachments.reports.recv() => self.handle_report(report),
-                Ok(()) = roster.changed() => true,
+                Ok(()) = view.changed() => true,
                 Ok(()) = room.changed() => true,
                 Ok(()) = speakers.changed() => {
                     let current = speakers.borrow_and_update().clone();
@@ -246,7 +248,7 @@ impl Session {
                 () = streams.stop.cancelled() => return Err(End::Leave(DisconnectReason::ServerShutdown, Next::Reconnect, "going_away")),
             };
             if has_changed {
-                roster.mark_unchanged();
+                view.mark_unchanged();
                 self.settle().await?;
             }
         }

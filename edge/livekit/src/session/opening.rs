@@ -96,7 +96,7 @@ impl Session {
         );
         // It replaces a known session of its identity, whatever the clock of that one's edge.
         let earlier = meeting
-            .roster
+            .view
             .borrow()
             .get(&access.identity)
             .map_or(0, |it| it.info.joined_at_ms + 1);
@@ -167,6 +167,7 @@ impl Session {
             room_info: Default::default(),
             ticket,
             refreshed: None,
+            listing: None,
             _member: room.member(),
             _connection: client.connection.clone(),
             room,
@@ -191,10 +192,10 @@ impl Session {
                 request.participant_attributes,
             );
         }
-        let roster = meeting.roster.borrow().clone();
+        let view = meeting.view.borrow().clone();
         let others = self
             .announced
-            .poll(&roster, &self.base.identity)
+            .poll(&view, &self.base.identity)
             .unwrap_or_default();
         (self.own, self.room_info) = (self.record().info, self.describe_room());
         let response = JoinResponse {

@@ -55,6 +55,11 @@ impl Session {
     pub(super) fn tell_own(&mut self) {
         let record = self.record();
         self.seat.set_record(&record);
+        if record.is_hidden() {
+            self.listing = None;
+        } else if self.listing.is_none() {
+            self.listing = (self.service.streams.rooms).list(&self.permit, &self.base.identity);
+        }
         if record.info != self.own {
             let participants = vec![self.announced.versioned(record.info.clone())];
             self.own = record.info;
@@ -70,8 +75,8 @@ impl Session {
     /// Also decides the subscriptions: a client must know a track before it gets its section.
     pub(super) fn tell_participants(&mut self) -> Result<(), End> {
         self.tell_own();
-        let roster = self.seat.meeting.roster.borrow().clone();
-        if roster
+        let view = self.seat.meeting.view.borrow().clone();
+        if view
             .get(&self.base.identity)
             .is_some_and(|newest| newest.is_newer_than(&self.base))
         {
@@ -81,7 +86,7 @@ impl Session {
                 "duplicate_identity",
             ));
         }
-        while let Some(changes) = self.announced.poll(&roster, &self.base.identity) {
+        while let Some(changes) = self.announced.poll(&view, &self.base.identity) {
             if !changes.participants.is_empty() {
                 self.send(Response::Update(ParticipantUpdate {
                     participants: changes.participants,

@@ -117,7 +117,7 @@ impl Hub {
         let seq = {
             let mut state = self.lock();
             state.view.load(log, snapshot);
-            state.update_room_count();
+            state.update_room_count(&self.room);
             state.view.seq()
         };
         self.view_changed.notify_one();
@@ -130,7 +130,7 @@ impl Hub {
         let mut state = self.lock();
         let applied = state.view.apply(message);
         if is_presence_summary {
-            state.update_room_count();
+            state.update_room_count(&self.room);
         }
         if applied == Applied::Appended && state.sessions.contains_key(&session) {
             // A message in the log is committed, even if the leader is lost before its ack arrives.

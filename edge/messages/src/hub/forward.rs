@@ -112,7 +112,7 @@ impl Hub {
     async fn send(&self, context: &Context, sender: &mut CallSender) -> Result<(), LeaderError> {
         loop {
             let now = context.clock.now();
-            let (requests, due) = self.lock().poll_send(now, self.limits.presence);
+            let (requests, due) = self.lock().poll_send(now, &self.room);
             if requests.is_empty() {
                 let wait = due.map(|due| due.saturating_since(now));
                 tokio::select! {

@@ -14,6 +14,7 @@ use longspan_proto::{
         room::{Answer, Request},
     },
 };
+use longspan_rooms::Room;
 use tokio::sync::mpsc;
 
 use crate::{
@@ -117,9 +118,10 @@ impl State {
     }
 
     /// Takes over the room's member count from the view.
-    pub fn update_room_count(&mut self) {
+    pub fn update_room_count(&mut self, room: &Room) {
         let count = self.view.member_count();
         self.presence.set_room_count(count);
+        room.set_large(count.is_some());
     }
 
     pub fn writers(&mut self) -> Arc<[Arc<MemberWriter>]> {
@@ -187,12 +189,10 @@ impl State {
     }
 
     /// Encoded requests to send to the leader now; if there are none, when to call this again.
-    pub fn poll_send(&mut self, now: Time, presence: bool) -> (Vec<Bytes>, Option<Time>) {
+    pub fn poll_send(&mut self, now: Time, room: &Room) -> (Vec<Bytes>, Option<Time>) {
         let mut requests = self.outbox.poll_send().unwrap_or_default();
-        if !presence {
-            return (requests, None);
-        }
-        requests.extend(self.presence.poll(now).as_ref().map(outbox::encode));
+        let presence = room.with_roster(|roster| self.presence.poll(now, roster));
+        requests.extend(presence.as_ref().map(outbox::encode));
         (requests, self.presence.poll_timeout())
     }
 

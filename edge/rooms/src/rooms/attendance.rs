@@ -10,10 +10,14 @@ use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{self, RoomControl, RoomUsage, answer::Reply, query::Request},
     ids::{RoomName, Stream, Tenant},
+    wire::roster::MAX_NAMES,
 };
 
 use super::{Room, Rooms};
-use crate::participants::{Change, Elsewhere};
+use crate::{
+    permit::Permit,
+    roster::{Change, Elsewhere, Roster, Session},
+};
 
 /// The identities in one reply to the controller, which must stay below 1 MB. Beyond them a participant at two edges
 /// counts twice.
@@ -24,8 +28,11 @@ const MAX_PAGE: usize = 1_001;
 /// Is told of joins and leaves, in their order per room. It runs under the room's lock, so it must only queue them.
 pub type Observer = Box<dyn Fn(&Arc<Room>, Change) + Send + Sync>;
 
-/// One session of a participant, until it is dropped.
-pub(crate) struct Attendance {
+/// Is told that a room's members have changed. Nothing is locked while it runs.
+pub type MemberObserver = Box<dyn Fn(&Arc<Room>) + Send + Sync>;
+
+/// One session in a room's roster, until it is dropped.
+pub struct Attendance {
     room: Arc<Room>,
     identity: String,
     session: u64,
@@ -33,22 +40,42 @@ pub(crate) struct Attendance {
 
 impl Drop for Attendance {
     fn drop(&mut self) {
-        let mut participants = self.room.participants.lock();
-        participants.close(&self.identity, self.session, unix_ms());
+        let mut roster = self.room.roster.lock();
+        roster.close(&self.identity, self.session, unix_ms());
     }
 }
 
 impl Room {
+    /// Calls `read` with its roster, which is locked meanwhile.
+    pub fn with_roster<T>(&self, read: impl FnOnce(&Roster) -> T) -> T {
+        read(&self.roster.lock())
+    }
+
+    /// Whether it has so many members, at all edges, that they are counted instead of named.
+    pub fn is_large(&self) -> bool {
+        self.is_large.load(Ordering::Relaxed)
+            || self.with_roster(|it| it.member_counts().present) > MAX_NAMES as u64
+    }
+
+    /// Takes what the room's log says about [that](Room::is_large).
+    pub fn set_large(&self, is_large: bool) {
+        self.is_large.store(is_large, Ordering::Relaxed);
+    }
+
+    /// Calls `change` with the locked roster, and the room's control once its state is known.
+    fn change_roster<T>(&self, change: impl FnOnce(&mut Roster, Option<&RoomControl>) -> T) -> T {
+        let is_known = self.state().borrow().is_some();
+        self.with_control(|control| change(&mut self.roster.lock(), is_known.then_some(control)))
+    }
+
     /// The participants at all edges when this one joined; for anybody else, their number now.
     pub(crate) fn participants_before(&self, identity: &str) -> u32 {
-        self.participants.lock().before(identity)
+        self.roster.lock().before(identity)
     }
 
     /// Keeps a participant whose next HLS request comes only at `due_ms`.
     pub(crate) fn expect_hls_request(&self, identity: &str, due_ms: u64) {
-        self.participants
-            .lock()
-            .expect_hls_request(identity, due_ms);
+        self.roster.lock().expect_hls_request(identity, due_ms);
     }
 
     /// Calls `read` with the room's control, which is empty until a controller has sent one.
@@ -65,6 +92,37 @@ impl Rooms {
     /// Sets the observer. Only the first call has an effect.
     pub fn observe(&self, observer: Observer) {
         let _ = self.observer.set(observer);
+    }
+
+    /// Sets the observer of members. Without one, nobody is [listed](Rooms::list).
+    pub fn observe_members(&self, observer: MemberObserver) {
+        let _ = self.member_observer.set(observer);
+    }
+
+    /// Shows a permit's user to the others in its room, under its identity or else a guest's random one.
+    pub fn list(&self, permit: &Permit, identity: &str) -> Option<Attendance> {
+        let (observer, room) = (self.member_observer.get()?, self.find(&permit.access.room)?);
+        let session = Session {
+            protocol: permit.protocol.name,
+            published: None,
+            is_listed: true,
+            is_guest: permit.access.identity.is_empty(),
+        };
+        let attendance = self.enter(&room, (identity, &permit.access.name), session);
+        observer(&room);
+        Some(attendance)
+    }
+
+    fn enter(&self, room: &Arc<Room>, user: (&str, &str), session: Session) -> Attendance {
+        Attendance {
+            room: room.clone(),
+            identity: user.0.to_owned(),
+            session: room.change_roster(|roster, control| {
+                roster.open(user, session, control, unix_ms(), |it| {
+                    self.notify(room, it)
+                })
+            }),
+        }
     }
 
     pub(super) fn notify(&self, room: &Arc<Room>, change: Change) {
@@ -87,37 +145,38 @@ impl Rooms {
         room: &Arc<Room>,
         control: &RoomControl,
         access: &Access,
-        session: (&'static str, Option<Stream>),
+        (protocol, published): (&'static str, Option<Stream>),
     ) -> Result<Option<Attendance>, Denied> {
         // One at a time, so that a burst cannot pass a quota together.
         let elsewhere = self.tenants_elsewhere.lock();
-        if !room.participants.lock().contains(&access.identity) {
+        if !room.roster.lock().contains(&access.identity) {
             if let Some(limit) = control.exceeded_quota_rooms {
                 return Err(Denied::Quota {
                     name: "rooms",
                     limit: limit.to_string(),
                 });
             }
-            if !access.is_admin && session.1.is_none() {
+            if !access.is_admin && published.is_none() {
                 self.check_quotas(&room.name.tenant, control, &elsewhere)?;
             }
             let limit = control.max_participants;
-            if !access.is_admin && limit > 0 && room.participants.lock().total() >= limit {
+            if !access.is_admin && limit > 0 && room.roster.lock().total() >= limit {
                 return Err(Denied::RoomFull { limit });
             }
         }
         if access.identity.is_empty() {
             return Ok(None);
         }
-        let mut participants = room.participants.lock();
-        let session = participants.open(access, session, control, unix_ms(), |it| {
-            self.notify(room, it)
-        });
-        Ok(Some(Attendance {
-            room: room.clone(),
-            identity: access.identity.clone(),
+        let session = Session {
+            protocol,
+            published,
+            ..Session::default()
+        };
+        Ok(Some(self.enter(
+            room,
+            (&access.identity, &access.name),
             session,
-        }))
+        )))
     }
 
     fn check_quotas(
@@ -132,7 +191,7 @@ impl Rooms {
         let elsewhere = elsewhere.get(tenant.as_str());
         let (mut viewers, mut bps) = elsewhere.map_or((0, 0), |it| (it.participants, it.bps));
         for room in self.all().iter().filter(|it| it.name.tenant == *tenant) {
-            viewers = viewers.saturating_add(room.participants.lock().count());
+            viewers = viewers.saturating_add(room.roster.lock().count());
             bps = bps.saturating_add(room.bps.load(Ordering::Relaxed));
         }
         if let Some(limit) = control.quota_viewers.filter(|it| viewers >= *it) {
@@ -153,10 +212,14 @@ impl Rooms {
     /// Removes the participants who have left.
     pub(super) fn sweep_participants(&self) {
         for room in self.all() {
-            room.with_control(|control| {
-                let mut participants = room.participants.lock();
-                participants.sweep(control, unix_ms(), |it| self.notify(&room, it));
+            let has_changed = room.change_roster(|roster, control| {
+                let before = roster.member_counts();
+                roster.sweep(control, unix_ms(), |it| self.notify(&room, it));
+                roster.member_counts() != before
             });
+            if has_changed && let Some(observer) = self.member_observer.get() {
+                observer(&room);
+            }
         }
     }
 
@@ -170,7 +233,7 @@ impl Rooms {
                 let limit = MAX_PAGE.min(query.limit as usize);
                 let participants = room.map(|room| {
                     room.with_control(|control| {
-                        room.participants
+                        room.roster
                             .lock()
                             .page(control, &query.after, limit, unix_ms())
                     })
@@ -212,7 +275,7 @@ impl Rooms {
         *self.tenants_elsewhere.lock() = tenants;
         for room in self.all() {
             let elsewhere = rooms.remove(&format!("{}/{}", room.name.tenant, room.name.room));
-            room.participants
+            room.roster
                 .lock()
                 .set_elsewhere(elsewhere.unwrap_or_default());
         }
@@ -224,7 +287,7 @@ impl Rooms {
             let is_limited = room.with_control(|it| {
                 it.max_participants > 0 || it.quota_viewers.is_some() || it.quota_bps.is_some()
             });
-            let (participants, bps) = (room.participants.lock(), room.bps.load(Ordering::Relaxed));
+            let (participants, bps) = (room.roster.lock(), room.bps.load(Ordering::Relaxed));
             let hashes = participants
                 .hashes()
                 .take(if is_limited { hashes_left } else { 0 });

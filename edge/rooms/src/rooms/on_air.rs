@@ -9,7 +9,7 @@ use longspan_proto::ids::Stream;
 use parking_lot::Mutex;
 
 use super::{Room, Rooms};
-use crate::{participants::Change, permit::Permit};
+use crate::{permit::Permit, roster::Change};
 
 /// A stream that is published at this edge, and its publisher.
 #[derive(Debug, Clone, PartialEq, Eq)]

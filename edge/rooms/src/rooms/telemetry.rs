@@ -22,7 +22,7 @@ pub(super) struct Unreported {
 
 impl Unreported {
     pub fn add_time(&mut self, room: &Room, elapsed: Duration) {
-        let connected = room.participants.lock().connected(unix_ms());
+        let connected = room.roster.lock().connected(unix_ms());
         self.participant_ms += connected * elapsed.as_millis() as u64;
     }
 

@@ -16,7 +16,7 @@ use longspan_telemetry::{Body, Feed, Row, STALL_MS, STILL_STALL_MS, Session, Sta
 use parking_lot::Mutex;
 
 use super::now_ms;
-use crate::participants::HLS_MS;
+use crate::roster::HLS_MS;
 
 /// In place of a time: a viewer has nothing to send.
 const IDLE: u64 = u64::MAX;

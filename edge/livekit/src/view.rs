@@ -8,77 +8,90 @@ use livekit_protocol::{
 };
 use longspan_media::VideoCodec;
 use longspan_proto::livekit::sid;
-use longspan_rooms::Published;
+use longspan_rooms::{Published, roster::Member};
 
 use crate::{LIVEKIT, wire::Record};
 
 /// By identity.
-pub(crate) type Roster = BTreeMap<String, Arc<Record>>;
+pub(crate) type Participants = BTreeMap<String, Arc<Record>>;
 
 impl Record {
     pub fn is_hidden(&self) -> bool {
         self.info.permission.as_ref().is_some_and(|it| it.hidden)
     }
 
-    /// Whether it publishes by another protocol, and has no session of this one.
-    pub fn is_publisher_only(&self) -> bool {
+    /// Whether it uses another protocol, and has no session of this one.
+    pub fn has_other_protocol(&self) -> bool {
         self.info.kind() == Kind::Ingress
     }
 
     /// Whether it replaces another session of its identity.
     pub fn is_newer_than(&self, other: &ParticipantInfo) -> bool {
-        !self.is_publisher_only()
+        !self.has_other_protocol()
             && (self.info.joined_at_ms, &self.info.sid) > (other.joined_at_ms, &other.sid)
     }
 }
 
 /// The newest session of each identity, with the tracks that it also publishes by other protocols.
-pub(crate) fn merge<'a>(records: impl Iterator<Item = &'a Arc<Record>>) -> Roster {
-    let (publishers, sessions): (Vec<_>, Vec<_>) = records.partition(|it| it.is_publisher_only());
-    let mut roster = Roster::new();
-    for record in sessions.into_iter().chain(publishers) {
-        let known = roster
+pub(crate) fn merge<'a>(records: impl Iterator<Item = &'a Arc<Record>>) -> Participants {
+    let (others, sessions): (Vec<_>, Vec<_>) = records.partition(|it| it.has_other_protocol());
+    let mut view = Participants::new();
+    for record in sessions.into_iter().chain(others) {
+        let known = view
             .entry(record.info.identity.clone())
             .or_insert_with(|| record.clone());
         if record.is_newer_than(&known.info) {
             *known = record.clone();
-        } else if record.is_publisher_only() {
+        } else if record.has_other_protocol() {
             let is_new =
                 |track: &&TrackInfo| known.info.tracks.iter().all(|it| it.stream != track.stream);
             let new = Vec::from_iter(record.info.tracks.iter().filter(is_new).cloned());
             if !new.is_empty() {
-                Arc::make_mut(known).info.tracks.extend(new);
+                let info = &mut Arc::make_mut(known).info;
+                info.tracks.extend(new);
+                info.is_publisher = true;
             }
         }
     }
-    roster
+    view
 }
 
-/// The publishers by RTMP and WHIP. An anonymous one has the name of its stream.
-pub(crate) fn publishers(published: &[Published], region: &str) -> Vec<Record> {
-    let mut all: BTreeMap<&str, ParticipantInfo> = BTreeMap::new();
+/// The members and publishers that use other protocols. An anonymous publisher has the name of its stream.
+pub(crate) fn others<'a>(
+    members: impl Iterator<Item = Member<'a>>,
+    published: &'a [Published],
+    region: &str,
+) -> Vec<Record> {
+    let describe = |identity: &str, name: &str, joined_ms: u64| ParticipantInfo {
+        sid: sid("PA", identity),
+        identity: identity.to_owned(),
+        name: name.to_owned(),
+        state: State::Active.into(),
+        // Any other kind would replace a session of the same identity.
+        kind: Kind::Ingress.into(),
+        joined_at: (joined_ms / 1_000) as i64,
+        joined_at_ms: joined_ms as i64,
+        permission: Some(ParticipantPermission {
+            can_publish: true,
+            ..ParticipantPermission::default()
+        }),
+        region: region.to_owned(),
+        ..ParticipantInfo::default()
+    };
+    let members = members.filter(|it| it.protocol != LIVEKIT.name);
+    let mut all = BTreeMap::from_iter(
+        members.map(|it| (it.identity, describe(it.identity, it.name, it.joined_ms))),
+    );
     for it in published.iter().filter(|it| it.protocol != LIVEKIT.name) {
         let identity = if it.identity.is_empty() {
             it.stream.as_str()
         } else {
             &it.identity
         };
-        let info = all.entry(identity).or_insert_with(|| ParticipantInfo {
-            sid: sid("PA", identity),
-            identity: identity.to_owned(),
-            name: it.name.clone(),
-            state: State::Active.into(),
-            kind: Kind::Ingress.into(),
-            joined_at: (it.started_ms / 1_000) as i64,
-            joined_at_ms: it.started_ms as i64,
-            permission: Some(ParticipantPermission {
-                can_publish: true,
-                ..ParticipantPermission::default()
-            }),
-            region: region.to_owned(),
-            is_publisher: true,
-            ..ParticipantInfo::default()
-        });
+        let info = all
+            .entry(identity)
+            .or_insert_with(|| describe(identity, &it.name, it.started_ms));
+        info.is_publisher = true;
         // During a takeover a stream is published twice.
         if info.tracks.iter().all(|track| *track.stream != *it.stream) {
             info.tracks.extend(tracks(it));
@@ -170,11 +183,25 @@ pub(crate) mod tests {
             published("anna", "anna", "livekit"),
             published("demo", "", "rtmp"),
         ];
-        let mut records = Vec::from_iter(publishers(&all, "").into_iter().map(Arc::new));
+        let members =
+            [("anna", "ws"), ("ben", "ws"), ("left", "livekit")].map(|(identity, protocol)| {
+                Member {
+                    identity,
+                    name: "",
+                    protocol,
+                    joined_ms: 9,
+                }
+            });
+        let mut records = Vec::from_iter(
+            others(members.into_iter(), &all, "")
+                .into_iter()
+                .map(Arc::new),
+        );
         records.extend([session("anna", "2", 2), session("anna", "1", 1)]);
-        let roster = merge(records.iter());
-        assert_eq!(Vec::from_iter(roster.keys()), ["anna", "demo"]);
-        let anna = &roster["anna"].info;
+        let view = merge(records.iter());
+        assert_eq!(Vec::from_iter(view.keys()), ["anna", "ben", "demo"]);
+        assert!(!view["ben"].info.is_publisher);
+        let anna = &view["anna"].info;
         assert_eq!(anna.sid, "2");
         assert_eq!(
             Vec::from_iter(anna.tracks.iter().map(|it| &it.stream)),
