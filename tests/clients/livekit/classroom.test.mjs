@@ -5,32 +5,35 @@ import { test } from "node:test";
 import { browser, click, is, run } from "../../../web/client/test/classroom-page.mjs";
 import { World } from "./world.mjs";
 
-test("the teacher's page lists a LiveKit user at another edge, and mutes and removes her", async (t) => {
+test("classroom", async (t) => {
   const world = await World.start(t, ["hk", "sg"]);
-  const undo = [];
-  t.after(() => Promise.all(undo.map((it) => it())));
-  await world.join(t, "ghost", world.url("sg"), world.token("math", "ghost", { hidden: true }));
-  await world.join(t, "anna", world.url("sg"), world.token("math", "anna"));
-  const teacher = await browser(undo)(`${world.backbone.edge("hk").http}/classroom/math?as=teacher&token=${world.token("math", "li", { roomAdmin: true })}`);
-  const act = (action) => click(teacher, `[data-member=anna] [data-action=${action}]`);
-  const sends = '[it.name for it in ghost.room.remote_participants["anna"].track_publications.values()]';
 
-  await click(teacher, "#tab-hands");
-  await is(teacher, "she is listed by name", "seen('#members [data-member=anna] .name') === 'ANNA'");
-  assert.equal(await run(teacher, "seen('[data-member=ghost]')"), null);
-  await world.becomes("[it.name for it in anna.room.remote_participants.values()]", ["LI"]);
+  await t.test("the teacher's page lists a LiveKit user at another edge, and mutes and removes her", async (t) => {
+    const undo = [];
+    t.after(() => Promise.all(undo.map((it) => it())));
+    await world.join(t, "ghost", world.url("sg"), world.token("math", "ghost", { hidden: true }));
+    await world.join(t, "anna", world.url("sg"), world.token("math", "anna"));
+    const teacher = await browser(undo)(`${world.backbone.edge("hk").http}/classroom/math?as=teacher&token=${world.token("math", "li", { roomAdmin: true })}`);
+    const act = (action) => click(teacher, `[data-member=anna] [data-action=${action}]`);
+    const sends = '[it.name for it in ghost.room.remote_participants["anna"].track_publications.values()]';
 
-  await world.python("anna.publish()");
-  await world.plays("ghost", "anna/audio", "anna/video");
-  await act("mute");
-  await world.becomes(sends, ["camera"]);
-  await act("unmute");
-  await world.becomes("list(anna.me.permissions.can_publish_sources)", []);
-  await world.python("anna.speak()");
-  await world.plays("ghost", "anna/audio");
+    await click(teacher, "#tab-hands");
+    await is(teacher, "she is listed by name", "seen('#members [data-member=anna] .name') === 'ANNA'");
+    assert.equal(await run(teacher, "seen('[data-member=ghost]')"), null);
+    await world.becomes("[it.name for it in anna.room.remote_participants.values()]", ["LI"]);
 
-  await act("manage");
-  await click(teacher, "#expel");
-  await world.becomes("anna.left", "PARTICIPANT_REMOVED");
-  await is(teacher, "she is gone", "seen('#panel-hands [data-member=anna]') === null");
+    await world.python("anna.publish()");
+    await world.plays("ghost", "anna/audio", "anna/video");
+    await act("mute");
+    await world.becomes(sends, ["camera"]);
+    await act("unmute");
+    await world.becomes("list(anna.me.permissions.can_publish_sources)", []);
+    await world.python("anna.speak()");
+    await world.plays("ghost", "anna/audio");
+
+    await act("manage");
+    await click(teacher, "#expel");
+    await world.becomes("anna.left", "PARTICIPANT_REMOVED");
+    await is(teacher, "she is gone", "seen('#panel-hands [data-member=anna]') === null");
+  });
 });
