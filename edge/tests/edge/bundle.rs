@@ -10,7 +10,7 @@ use super::{
 };
 
 /// An offer with a video section for each direction. Their mids count from 0.
-fn offer(directions: &[&str]) -> String {
+pub fn offer(directions: &[&str]) -> String {
     let (head, section) = OFFER.split_at(OFFER.find("m=video").unwrap());
     let mids = Vec::from_iter((0..directions.len()).map(|mid| mid.to_string()));
     let mut sdp = head.replace("BUNDLE 0", &format!("BUNDLE {}", mids.join(" ")));

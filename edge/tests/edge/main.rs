@@ -32,6 +32,7 @@ mod stream_keys;
 mod system {
     mod whip;
 }
+mod tokens;
 mod turn;
 mod viewers;
 mod webrtc;
