@@ -86,6 +86,11 @@ impl State {
 }
 
 impl Controller {
+    /// Sends a message to the node.
+    pub fn send(&self, message: to_node::Message) {
+        self.0.lock().unwrap().send(message);
+    }
+
     /// Acts as if a backup of the store was restored in which the stream had generation 1. Later
     /// generations do not start anew.
     pub fn restore(&self, room: &str, stream: &str) {
@@ -475,7 +480,7 @@ pub fn node_config() -> node::Config {
     node::Config::new(id, Role::Edge, region, any, tls)
 }
 
-fn auth_config(open: bool) -> auth::Config {
+pub fn auth_config(open: bool) -> auth::Config {
     auth::Config {
         open,
         jwt_keys: [("school".to_owned(), super::client::SECRET.to_owned())].into(),
