@@ -21,6 +21,7 @@ fn refusal(kind: Kind, state: State) -> Option<(&'static str, &'static str)> {
         (State::Missing, Kind::ServerApi) => ("401 unauthenticated", "is required"),
         (_, Kind::ServerApi) | (State::OtherRoom, Kind::Livekit) => return None,
         (State::Missing, _) => ("401 token_missing", "is required"),
+        (State::ApiToken, _) => ("401 token_invalid", "cannot be parsed"),
         (State::Forged, _) => ("401 token_invalid", "signature"),
         (State::Expired, _) => ("401 token_invalid", "expired"),
         (State::Removed, _) => ("403 removed", "removed"),

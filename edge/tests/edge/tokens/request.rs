@@ -56,14 +56,18 @@ impl School {
             Kind::Publisher => format!("stream-{}", rand::random::<u64>()),
             _ => "teacher".to_owned(),
         };
-        let mut path = self.path(route, &stream).await;
+        let mut query = Vec::new();
+        if route.path == "/rtc/v1" {
+            query.push("join_request=".to_owned());
+        }
         let mut request = Request::builder().method(route.method);
         match form {
             _ if token.is_empty() => {}
             Form::Header => request = request.header("authorization", format!("Bearer {token}")),
-            Form::Query(name) => path += &format!("?{name}={token}"),
-            Form::Refreshed => path += &format!("?access_token={}", self.refresh(token)),
+            Form::Query(name) => query.push(format!("{name}={token}")),
+            Form::Refreshed => query.push(format!("access_token={}", self.refresh(token))),
         }
+        let path = format!("{}?{}", self.path(route, &stream).await, query.join("&"));
         request = match (route.method, route.success.as_str()) {
             ("RTMP", _) => return self.rtmp(route.kind, &path).await,
             ("PATCH", _) => request.header("if-match", "*"),
@@ -93,11 +97,10 @@ impl School {
             path = path.replace("{session}", opened.location().rsplit('/').next().unwrap());
         }
         for (parameter, value) in [
-            ("{room}/{file}", "math/teacher.flv"),
             ("{room}", "math"),
             ("{stream}", stream),
             ("{track}", "audio"),
-            ("{file}", "index.m3u8"),
+            ("{file}", route.file),
             ("{deck}", &deck::id([0; 10])),
             ("{page}", "1"),
             ("{service}/{method}", "livekit.RoomService/ListRooms"),

@@ -27,6 +27,8 @@ pub enum Kind {
 pub struct Route {
     pub method: &'static str,
     pub path: &'static str,
+    /// The value of `{file}`.
+    pub file: &'static str,
     pub kind: Kind,
     /// The response to a valid token.
     pub success: String,
@@ -35,15 +37,25 @@ pub struct Route {
 pub fn all() -> impl Iterator<Item = Route> {
     let lines = include_str!("routes.txt").lines();
     let rows = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-    rows.map(|row| {
+    rows.flat_map(|row| {
         let columns = Vec::from_iter(row.split_whitespace());
-        Route {
+        files(columns[1]).iter().map(move |file| Route {
             method: columns[0],
             path: columns[1],
+            file,
             kind: serde_json::from_value(columns[2].into()).expect(row),
             success: columns[3..].join(" "),
-        }
+        })
     })
+}
+
+/// A route is tried with each format that it serves.
+fn files(path: &str) -> &'static [&'static str] {
+    match path.ends_with("{file}") {
+        true if path.contains("/live/") => &["teacher.flv", "teacher.mp4"],
+        true => &["master.m3u8", "index.m3u8"],
+        false => &[""],
+    }
 }
 
 #[test]

@@ -6,8 +6,8 @@ use longspan_clock::{unix_ms, unix_seconds};
 use longspan_edge::Limits;
 use longspan_proto::{
     control::{
-        Keyring, Loads, Permissions, Restriction, RoomControl, RoomState, UserKey,
-        to_node::Message, user_key::Material,
+        Keyring, Loads, Permissions, Query, Restriction, RoomControl, RoomState, UserKey,
+        query::Request, to_node::Message, user_key::Material,
     },
     ids::RoomName,
     user_token::LEEWAY,
@@ -29,6 +29,8 @@ const SOUTH: &str = "south";
 pub enum State {
     Valid,
     Missing,
+    /// An operator's token, which is no JWT.
+    ApiToken,
     Forged,
     Expired,
     Removed,
@@ -47,6 +49,7 @@ impl State {
     pub const ALL: &[State] = &[
         State::Valid,
         State::Missing,
+        State::ApiToken,
         State::Forged,
         State::Expired,
         State::Removed,
@@ -66,6 +69,7 @@ impl State {
         claims["video"]["roomAdmin"] = json!(self != State::Student);
         match self {
             State::Missing => return String::new(),
+            State::ApiToken => return "lsa_admin_0123456789abcdef".to_owned(),
             State::Forged => return sign(&claims) + "AAAAA",
             State::Expired => claims["exp"] = json!(now - LEEWAY),
             State::Student => claims["video"]["canPublish"] = json!(false),
@@ -120,10 +124,14 @@ impl School {
             }],
             ..Keyring::default()
         }));
-        edge.controller.send(Message::Loads(Loads {
+        let loads = Loads {
             changed: [(edge.edge.node().id().to_string(), Default::default())].into(),
             key: vec![7; 32].into(),
             ..Loads::default()
+        };
+        edge.controller.send(Message::Query(Query {
+            id: 1,
+            request: Some(Request::Loads(loads)),
         }));
         edge.edge.streams().rooms.steering.wait_for_loads().await;
         School { edge, tls }
