@@ -9,7 +9,7 @@ use longspan_core::state::controls::resource::Control;
 use longspan_proto::{
     control::{ListedRoom, RoomServiceReply, RoomServiceRequest},
     ids::{RoomName, Tenant},
-    user_token::issued_ms,
+    user_token::{LEEWAY, issued_ms},
 };
 use longspan_store::{Author, Resource};
 use serde::Deserialize;
@@ -161,6 +161,11 @@ impl Services {
             secret.ok_or_else(|| invalid(&"its key (iss) is unknown, or not bound to a tenant"))?;
         let mut validation = Validation::new(Algorithm::HS256);
         (validation.validate_aud, validation.validate_nbf) = (false, true);
+        let user = claims.sub.as_str().unwrap_or_default();
+        if !user.is_empty() {
+            // A user's token expires here when it does at the edges. A server's keeps the default of a minute.
+            validation.leeway = LEEWAY;
+        }
         let verify = |value: &String| {
             let value = DecodingKey::from_secret(value.as_bytes());
             jsonwebtoken::decode::<Claims>(&request.token, &value, &validation).map(drop)
@@ -187,7 +192,6 @@ impl Services {
             return Err(Refusal("resource_exhausted", why));
         }
         let iat = claims.iat.map(|iat| iat.as_f64().unwrap_or_default());
-        let user = claims.sub.as_str().unwrap_or_default();
         Ok(Caller {
             key,
             tenant: secret.tenant,

@@ -1,5 +1,6 @@
 //! Permissions in LiveKit's server API. Its SDKs are tested in the share `livekit`.
 
+use longspan_proto::user_token::LEEWAY;
 use longspan_tests::eventually;
 
 use super::*;
@@ -42,10 +43,14 @@ impl Class {
 
     /// The token of a user, or of a server.
     fn admin(&self, user: Option<&str>) -> String {
+        self.school.sign(&self.admin_claims(user))
+    }
+
+    fn admin_claims(&self, user: Option<&str>) -> Value {
         let mut claims = claims("math", "");
         (claims["sub"], claims["iss"]) = (user.into(), self.school.key["id"].clone());
         claims["video"] = json!({"room": "math", "roomAdmin": true, "roomCreate": true});
-        self.school.sign(&claims)
+        claims
     }
 
     /// Calls a method about the teacher, and returns the status.
@@ -69,12 +74,29 @@ impl Class {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_banned_or_removed_administrator_is_refused_and_the_audit_log_names_users() {
+async fn every_state_of_a_token_is_checked_and_the_audit_log_names_users() {
     let class = Class::start().await;
     let before_removal = class.admin(Some("wu"));
     class.participant("remove math wu");
     class.participant("ban math eve --ttl 1h");
-    for token in [before_removal, class.admin(Some("eve"))] {
+    let mut expired = class.admin_claims(Some("ma"));
+    expired["exp"] = json!(expired["iat"].as_f64().unwrap() as u64 - LEEWAY - 1);
+    let operator = Api::admin(&class.backbone);
+    let south = School::create(&operator, "south").await;
+    let mut foreign = class.admin_claims(Some("ma"));
+    let forged = south.sign(&foreign);
+    (foreign["iss"], foreign["tenant"]) = (south.key["id"].clone(), json!("north"));
+    let mut other_room = class.admin_claims(Some("ma"));
+    other_room["video"] = json!({"room": "art", "roomAdmin": true});
+    for (state, token, status) in [
+        ("an operator's", operator.token, 401),
+        ("forged", forged, 401),
+        ("expired", class.school.sign(&expired), 401),
+        ("removed", before_removal, 403),
+        ("banned", class.admin(Some("eve")), 403),
+        ("another room's", class.school.sign(&other_room), 403),
+        ("without --server-api", south.sign(&foreign), 403),
+    ] {
         for method in [
             "ListParticipants",
             "GetParticipant",
@@ -85,9 +107,23 @@ async fn a_banned_or_removed_administrator_is_refused_and_the_audit_log_names_us
             "UpdateRoomMetadata",
             "DeleteRoom",
         ] {
-            assert_eq!(class.call(&token, method).await, 403, "{method}");
+            assert_eq!(
+                class.call(&token, method).await,
+                status,
+                "{state}: {method}"
+            );
         }
     }
+    // Another tenant's key reaches only its own room of that name.
+    let allow = format!("key set {} --server-api", text(&south.key["id"]));
+    run(&class.backbone, &allow);
+    assert_eq!(
+        class.call(&south.sign(&foreign), "GetParticipant").await,
+        404
+    );
+    class.participant("forbid math ma audio");
+    let muted = class.admin(Some("ma"));
+    assert_eq!(class.call(&muted, "GetParticipant").await, 200);
 
     assert_eq!(
         class
