@@ -60,7 +60,9 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             {
                 slug == "not_a_websocket"
             }
-            ("edge", _) if path.starts_with("/replay/") => status == StatusCode::FORBIDDEN,
+            ("edge", _) if path.starts_with("/replay/") => {
+                status == StatusCode::FORBIDDEN && slug == "link_invalid"
+            }
             ("edge", _) if path.contains("{deck}") => slug == "unknown_slides",
             ("edge", "POST") if path.ends_with("/decks") => slug == "bad_request",
             ("edge", "POST") if path.ends_with("/export") => slug == "unknown_recording",

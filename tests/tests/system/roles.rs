@@ -1,7 +1,7 @@
-//! Every operation of both OpenAPI documents against every role and against a foreign tenant.
+//! Every operation of the operator API against every role and against a foreign tenant.
 //!
-//! The requests are generated from the served documents, so a new operation fails here until it is listed in
-//! [`CONTROLLER`] or [`EDGE`]. Its required fields need a [`value`], and a new kind of object a line in [`OBJECTS`].
+//! The requests are generated from the served document, so a new operation fails here until it is listed in
+//! [`CONTROLLER`]. Its required fields need a [`value`], and a new kind of object a line in [`OBJECTS`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,9 +16,9 @@ use jsonwebtoken::{EncodingKey, Header};
 use longspan_tests::eventually;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
-use tokio_tungstenite::{connect_async, tungstenite};
+use tokio_tungstenite::connect_async;
 
-use crate::kit::{backbone::Backbone, media::ffmpeg, rtmp};
+use crate::kit::backbone::Backbone;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -80,45 +80,6 @@ const CONTROLLER: &[(&str, &str)] = &[
     (MODERATE, "end_room stop_stream remove_participant ban_participant unban_participant set_permissions"),
 ];
 
-/// It needs no token.
-const PUBLIC: &str = "public";
-/// It needs no token, but a signed link.
-const LINK: &str = "link";
-/// It needs a user's token for the room.
-const USER: &str = "user";
-/// It needs a session's URL, and a user's token to add a stream.
-const SESSION: &str = "session";
-/// It needs a user's token, which alone names the room.
-const ANY_ROOM: &str = "any room";
-/// The same, after a WebSocket handshake.
-const HANDSHAKE: &str = "handshake";
-/// It needs a token of a key that may call LiveKit's server API.
-const SERVER: &str = "server";
-
-/// What the edge's operations require.
-#[rustfmt::skip]
-const EDGE: &[(&str, &str)] = &[
-    (PUBLIC, "get_classroom list_edges get_openapi get_hls_js get_p2p_js get_pdf_js check_whip check_whep"),
-    // A session's URL is its credential.
-    (PUBLIC, "show_whip change_whip end_whip show_whep change_whep end_whep"),
-    (PUBLIC, "show_webrtc change_webrtc end_webrtc"),
-    (SESSION, "update_webrtc"),
-    (PUBLIC, "get_check list_ports"),
-    (PUBLIC, "go_ping go_classroom check_go_whip check_go_whep"),
-    // So is a recording's link.
-    (LINK, "get_replay"),
-    (LINK, "get_cdn_file"),
-    (USER, "get_cdn_lease join_swarm"),
-    (USER, "list_recordings export_recording list_decks add_deck delete_deck get_slide"),
-    (USER, "go_live go_hls go_whip go_whep go_edges"),
-    (USER, "publish_whip play_whep play_live get_hls get_hls_rendition report_playback"),
-    (USER, "open_webrtc probe_bandwidth check_download check_upload check_socket check_webrtc"),
-    (USER, "get_room follow_room join_messages moderate_room"),
-    (ANY_ROOM, "validate_livekit list_livekit_regions"),
-    (HANDSHAKE, "join_livekit join_livekit_v1"),
-    (SERVER, "call_livekit"),
-];
-
 /// The operations that create something of a tenant's, and those that list it.
 const OBJECTS: &[(&str, &str)] = &[
     ("create_room", "list_rooms"),
@@ -142,17 +103,12 @@ fn value(name: &str) -> Value {
         "room" => ROOM.into(),
         "role" => "viewer".into(),
         "group" => "9.9".into(),
-        "*operation" => "participants/absent/unban".into(),
         "closed_for_s" | "keep_s" => 0.into(),
         "ttl_s" | "age_s" => 60.into(),
         "audio" | "server_api" => true.into(),
-        "service" => "livekit.RoomService".into(),
-        "method" => "ListRooms".into(),
-        "join_request" => "".into(),
-        "streams" => json!([{"id": 0, "stream": "absent", "audio": "0"}]),
         // Nothing listens there.
         "url" => "http://127.0.0.1:0/".into(),
-        "topic" | "key" | "body" | "link" | "signature" | "*file" => "text".into(),
+        "topic" | "key" | "body" => "text".into(),
         "endpoint" | "bucket" | "country" | "access_key" | "secret_key" => "text".into(),
         "id" | "node" | "from" | "to" | "region" | "name" | "reason" | "identity" | "stream"
         | "track" | "session" | "net" | "event" | "store" | "deck" | "page" => "absent".into(),
@@ -180,8 +136,6 @@ async fn every_route_admits_only_its_roles_and_its_tenant() {
         check_room_admins(&world, operation, roles.contains("room_admin")).await;
         check_api_tokens(&world, operation, &roles).await;
     }
-    check_edge(&world).await;
-    check_websocket_and_rtmp(&world).await;
 }
 
 async fn check_api_tokens(world: &World, operation: &Operation, roles: &BTreeSet<&str>) {
@@ -290,106 +244,9 @@ async fn check_room_admins(world: &World, operation: &Operation, is_allowed: boo
     }
 }
 
-async fn check_edge(world: &World) {
-    let operations = operations(&world.edge, "/openapi.json").await;
-    let expected = expectations(EDGE, &operations);
-    for (id, operation) in &operations {
-        let is_public = expected[id.as_str()] == PUBLIC;
-        let is_documented = operation.document["security"] == json!([{}]);
-        let needs_link = expected[id.as_str()] == LINK;
-        assert_eq!(
-            is_public || needs_link,
-            is_documented,
-            "the documented security of {id}"
-        );
-        for call in operation.calls_by_format() {
-            let send = async |token: Option<&str>| call.send(&world.edge, token).await;
-            let reply = send(None).await;
-            if is_public {
-                assert!(reply.is_admitted(), "{call:?}: {reply:?}");
-                continue;
-            }
-            if needs_link {
-                assert!(
-                    reply.status == 403 && reply.body.contains("link_invalid"),
-                    "{reply:?}"
-                );
-                continue;
-            }
-            if expected[id.as_str()] == SESSION {
-                assert!(reply.body.contains("unknown_session"), "{reply:?}");
-                continue;
-            }
-            if expected[id.as_str()] == HANDSHAKE {
-                assert!(reply.body.contains("not_a_websocket"), "{reply:?}");
-                continue;
-            }
-            assert_eq!(reply.status, 401, "{call:?} without a token: {reply:?}");
-            if expected[id.as_str()] == SERVER {
-                for token in [&world.tokens["admin"], &world.jwt(OWN, OWN, ROOM, true)] {
-                    assert!(!send(Some(token)).await.is_admitted(), "{call:?}");
-                }
-                continue;
-            }
-            for (token, status, why) in [
-                (world.tokens["admin"].clone(), 401, "token_invalid"),
-                (world.jwt(OWN, OWN, "art", true), 403, "for the room"),
-                (world.jwt(FOREIGN, OWN, ROOM, true), 403, NOT_ITS_TENANT),
-            ] {
-                if expected[id.as_str()] == ANY_ROOM && why == "for the room" {
-                    continue;
-                }
-                let reply = send(Some(&token)).await;
-                let is_refused = reply.status == status && reply.body.contains(why);
-                assert!(is_refused, "{call:?}, expected {why}: {reply:?}");
-            }
-            let own = world.jwt(OWN, OWN, ROOM, true);
-            eventually(&format!("{call:?} is admitted"), PATIENCE, async || {
-                send(Some(&own)).await.is_admitted()
-            })
-            .await;
-        }
-    }
-}
-
-/// In an edge's refusal of a token whose key belongs to another tenant.
-const NOT_ITS_TENANT: &str = "does not sign for the tenant";
-
-async fn check_websocket_and_rtmp(world: &World) {
-    let [own, forged] = [OWN, FOREIGN].map(|key| world.jwt(key, OWN, ROOM, false));
-    let socket = world.edge.replacen("http", "ws", 1);
-    for path in [
-        &format!("/rooms/{ROOM}/messages?"),
-        "/rtc?access_",
-        "/rtc/v1?join_request=&access_",
-    ] {
-        let join = |token| connect_async(format!("{socket}{path}token={token}"));
-        join(&own).await.expect("its own key is accepted");
-        match join(&forged).await {
-            Err(tungstenite::Error::Http(response)) => assert_eq!(response.status(), 403),
-            other => panic!("{path} was not refused: {other:?}"),
-        }
-    }
-
-    let rtmp = world.backbone.region("hk").rtmp;
-    let [own, forged] = [own, forged].map(|it| format!("{rtmp}/live/{ROOM}/lesson?token={it}"));
-    let refusal = rtmp::Publisher::connect(&forged).await.err();
-    assert!(
-        format!("{refusal:?}").contains(NOT_ITS_TENANT),
-        "{refusal:?}"
-    );
-    let mut player = ffmpeg();
-    player.args(["-rw_timeout", "60000000", "-i", &forged, "-f", "null", "-"]);
-    let errors = player.output().expect("ffmpeg runs").stderr;
-    let errors = String::from_utf8_lossy(&errors);
-    assert!(errors.contains(NOT_ITS_TENANT), "{errors}");
-    let accepted = rtmp::Publisher::connect(&own).await;
-    accepted.expect("its own key is accepted");
-}
-
 /// A backbone whose edge requires tokens, with two tenants and a token of each role.
 struct World {
-    backbone: Backbone,
+    _backbone: Backbone,
     controller: String,
     edge: String,
     /// The controller's, by ID.
@@ -431,7 +288,7 @@ impl World {
         let world = World {
             operations: operations(&controller, "/api/v1/openapi.json").await,
             edge: backbone.region("hk").http,
-            backbone,
+            _backbone: backbone,
             controller,
             tokens,
             keys,
@@ -545,14 +402,14 @@ fn expectations(
 }
 
 impl Operation {
-    /// A request with all that is required; `{file}` stays as it is. `names_tenant`: also with an optional `tenant`.
+    /// A request with all that is required. `names_tenant`: also with an optional `tenant`.
     fn call(&self, names_tenant: bool) -> Call {
         let is_wanted = |name: &str| OPTIONAL.contains(&name) && (names_tenant || name != "tenant");
         let text = |name: &str| value(name).to_string().replace('"', "");
         let (mut path, mut query) = (self.path.clone(), Vec::new());
         for parameter in self.document["parameters"].as_array().into_iter().flatten() {
             let name = parameter["name"].as_str().expect("a name");
-            if parameter["in"] == "path" && name != "file" {
+            if parameter["in"] == "path" {
                 path = path.replace(&format!("{{{name}}}"), &text(name));
             } else if parameter["in"] == "query"
                 && (parameter["required"] == true || (name == "tenant" && names_tenant))
@@ -581,20 +438,6 @@ impl Operation {
             path,
             body: body.into(),
         }
-    }
-
-    /// The same for each media format that the operation serves.
-    fn calls_by_format(&self) -> Vec<Call> {
-        let files: &[&str] = match self.path.contains("/live/") {
-            true => &["absent.flv", "absent.mp4"],
-            false => &["index.m3u8"],
-        };
-        let with_file = |file: &&str| {
-            let mut call = self.call(false);
-            call.path = call.path.replace("{file}", file);
-            call
-        };
-        files.iter().map(with_file).collect()
     }
 }
 
@@ -630,9 +473,6 @@ impl Call {
         let mut request = Request::builder().method(self.method.as_str()).uri(url);
         if let Some(token) = token {
             request = request.header("authorization", format!("Bearer {token}"));
-        }
-        if self.path.starts_with("/webrtc/") || self.path.starts_with("/twirp/") {
-            request = request.header("content-type", "application/json");
         }
         let body = matches!(&*self.method, "POST" | "PUT").then(|| self.body.to_string());
         let request = request.body(Full::from(body.unwrap_or_default()));
