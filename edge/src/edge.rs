@@ -56,7 +56,7 @@ impl Handle {
     ) -> Result<(), BindError> {
         Auth::new(auth)?;
         self.0.rooms.webhook.change(webhook)?;
-        Ok(self.0.rooms.verifier.auth.change(auth)?)
+        Ok(self.0.rooms.change_auth(auth)?)
     }
 }
 

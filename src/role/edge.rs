@@ -159,7 +159,7 @@ fn keep_user_keys(
     };
     let (edge, current) = (edge.clone(), current.clone());
     let keep = async move {
-        let sent = edge.streams().rooms.verifier.keys.file.clone();
+        let sent = edge.streams().rooms.key_file();
         let apply = || {
             let config = current.lock();
             let auth = auth(&config)?;

@@ -98,8 +98,19 @@ pub enum Verb {
     Join,
     /// Moderate the room.
     Administer,
+    /// List, add and delete its decks of slides. A token needs `roomAdmin`; at an open edge everybody may.
+    Present,
     /// Watch its recordings.
     Replay,
+    /// Export a recording. A token also needs `roomAdmin`.
+    Export,
+}
+
+impl Verb {
+    /// Recordings outlast their room's end, and are listed outside its residency too.
+    pub fn is_for_recordings(self) -> bool {
+        matches!(self, Verb::Replay | Verb::Export)
+    }
 }
 
 /// A user's identity, and what it may do.
@@ -223,6 +234,17 @@ pub enum Denied {
         /// The limit of the edge.
         limit: usize,
     },
+    /// The edge cannot follow a further room, so it does not know who is banned there.
+    #[error(transparent)]
+    TooManyRooms(#[from] TooMany),
+}
+
+/// The edge serves as many rooms as it may.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("this edge has reached its limit of {limit} rooms (limits.rooms)")]
+pub struct TooMany {
+    /// The limit.
+    pub limit: usize,
 }
 
 impl Access {
@@ -270,6 +292,7 @@ impl Denied {
             Denied::KeyUnchecked(_) | Denied::KeysUnavailable => "unavailable",
             Denied::Overloaded => "overloaded",
             Denied::TooManyConnections { .. } => "too_many_connections",
+            Denied::TooManyRooms(_) => "too_many_rooms",
             Denied::Refused(_) => "webhook_denied",
             Denied::Unanswered => "webhook_unanswered",
         }
@@ -345,7 +368,7 @@ impl Auth {
     }
 
     /// Replaces the keys that the controllers have sent.
-    pub fn set_keyring(&self, keyring: &Keyring) {
+    pub(crate) fn set_keyring(&self, keyring: &Keyring) {
         *self.stored.write() = StoredKeys::new(keyring);
     }
 
@@ -364,7 +387,7 @@ impl Auth {
 
     /// Checks whether the bearer of `token` may do `verb` in `room`; `now` is in seconds since the
     /// Unix epoch.
-    pub fn admit(
+    pub(crate) fn admit(
         &self,
         token: Option<&str>,
         room: &Room,
@@ -416,10 +439,10 @@ impl Auth {
         let expires = check_times(&claims, now)?;
         let video = &claims.video;
         let is_admin = video.room_admin == true;
-        if verb == Verb::Administer && !is_admin {
+        if matches!(verb, Verb::Administer | Verb::Present | Verb::Export) && !is_admin {
             return Err(forbidden("it has no grant video.roomAdmin"));
         }
-        if verb != Verb::Administer && !video.room_join {
+        if !matches!(verb, Verb::Administer | Verb::Present) && !video.room_join {
             return Err(forbidden("it has no grant video.roomJoin"));
         }
         match &video.room {
@@ -432,7 +455,7 @@ impl Auth {
         if verb == Verb::Watch && video.can_subscribe == Some(false) {
             return Err(forbidden("video.canSubscribe is false"));
         }
-        if verb == Verb::Replay && video.can_replay.or(video.can_subscribe) == Some(false) {
+        if verb.is_for_recordings() && video.can_replay.or(video.can_subscribe) == Some(false) {
             return Err(forbidden("it has no grant video.canReplay"));
         }
         let named = claims.tenant.as_deref().map(Tenant::new).transpose();

@@ -1,19 +1,21 @@
-//! Decides whether a user may publish, watch or join: by token or stream key, by the room's control, then by the application's webhook.
+//! The check that every request with a token or stream key passes (docs/developer/tokens.md, "The check").
 
 use std::{net::IpAddr, sync::Arc};
 
 use longspan_access::{
     CONTROLLER_WAIT, RECONNECT_WAIT,
-    auth::{Access, Denied, Verb},
+    auth::{self, Access, Denied, TooMany, Verb},
     control::{self, Marks},
     webhook::AuthRequest,
 };
 use longspan_clock::unix_ms;
 use longspan_proto::{
+    control::UserKeys,
     ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
 use longspan_relay::pools::Slot;
+use tokio::sync::watch;
 
 use crate::{permit::Permit, protocol::Protocol, rooms::Rooms};
 
@@ -39,6 +41,8 @@ pub enum Action {
     Watch(Room, Stream),
     /// Share a stream's segments with other viewers, for as long as the token is valid.
     Share(Room, Stream),
+    /// Report the playback of a stream, or test a connection for it. The application's webhook is not called.
+    Report(Room, Stream),
     /// List a room's streams.
     List(Room),
     /// Join a room's messages.
@@ -48,15 +52,58 @@ pub enum Action {
     Meet(Room, Option<u64>),
     /// Moderate a room.
     Administer(Room),
+    /// List, add or delete a room's decks of slides.
+    Present(Room),
+    /// Get one of its slides.
+    GetSlide(Room),
     /// Watch a room's recordings, also after its end.
     Replay(Room),
+    /// Export one of them.
+    Export(Room),
 }
 
 impl Action {
+    /// Whether its user becomes a participant.
+    fn attends(&self) -> bool {
+        matches!(
+            self,
+            Action::Publish(_)
+                | Action::Watch(..)
+                | Action::Share(..)
+                | Action::Join(_)
+                | Action::Meet(..)
+        )
+    }
+
+    /// Whether it must wait for the room's bans: it reads or changes stored data, and has no session that could be
+    /// ended when they arrive.
+    fn needs_control(&self) -> bool {
+        !self.attends() && !matches!(self, Action::Report(..) | Action::List(_))
+    }
+
+    /// The grant that it needs, and the names that the client has given.
+    fn into_parts(self) -> (Verb, Option<Room>, Option<Stream>) {
+        match self {
+            Action::Publish(Some((room, stream))) => (Verb::Publish, Some(room), Some(stream)),
+            Action::Publish(None) => (Verb::Publish, None, None),
+            Action::Watch(room, stream)
+            | Action::Share(room, stream)
+            | Action::Report(room, stream) => (Verb::Watch, Some(room), Some(stream)),
+            Action::List(room) | Action::GetSlide(room) => (Verb::Watch, Some(room), None),
+            Action::Join(room) | Action::Meet(room, _) => (Verb::Join, Some(room), None),
+            Action::Administer(room) => (Verb::Administer, Some(room), None),
+            Action::Present(room) => (Verb::Present, Some(room), None),
+            Action::Replay(room) => (Verb::Replay, Some(room), None),
+            Action::Export(room) => (Verb::Export, Some(room), None),
+        }
+    }
+
     /// What the credential of a redirect is valid for. Names have no spaces.
     pub(crate) fn scope(&self, edge: &NodeId) -> String {
         match self {
-            Action::Watch(room, stream) => format!("{edge} watch {room} {stream}"),
+            Action::Watch(room, stream) | Action::Report(room, stream) => {
+                format!("{edge} watch {room} {stream}")
+            }
             Action::Publish(Some((room, stream))) => format!("{edge} publish {room} {stream}"),
             _ => format!("{edge} nothing"),
         }
@@ -70,13 +117,22 @@ impl Rooms {
         credential: Credential<'_>,
         action: Action,
     ) -> Result<Permit, Denied> {
-        let attends = !matches!(
-            action,
-            Action::List(_) | Action::Administer(_) | Action::Replay(_)
-        );
+        let (attends, is_report) = (action.attends(), matches!(action, Action::Report(..)));
         let mut permit = self.authenticate(credential, action).await?;
+        // An edge that goes away refuses the session later, and names other edges.
+        if permit.room.is_none() && (!attends || self.admission.is_open()) {
+            let limit = self.slots.limit();
+            return Err(TooMany { limit }.into());
+        }
+        if is_report {
+            return Ok(permit);
+        }
         // A link to a recording leads to an edge within the residency.
-        if let Some(room) = permit.room.as_ref().filter(|_| permit.verb != Verb::Replay) {
+        if let Some(room) = permit
+            .room
+            .as_ref()
+            .filter(|_| !permit.verb.is_for_recordings())
+        {
             room.check_residency()?;
         }
         self.webhook
@@ -106,19 +162,18 @@ impl Rooms {
         Ok(permit)
     }
 
-    /// Checks that `credential` allows to watch a stream, for a report or a connection test. The application's
-    /// webhook is not called, and the user does not become a participant.
-    pub async fn authorize_report(
-        &self,
-        credential: Credential<'_>,
-        room: Room,
-        stream: Stream,
-    ) -> Result<Permit, Denied> {
-        self.authenticate(credential, Action::Watch(room, stream))
-            .await
+    /// Replaces whose tokens are accepted from now on. An error changes nothing.
+    pub fn change_auth(&self, config: &auth::Config) -> Result<(), auth::ConfigError> {
+        self.verifier.auth.change(config)
     }
 
-    /// Checks the token or stream key, and the room's control. The user does not become a participant.
+    /// The content of the key file (`auth.jwt_keys`), as a controller sent it last.
+    pub fn key_file(&self) -> watch::Receiver<Option<UserKeys>> {
+        self.verifier.keys.file.clone()
+    }
+
+    /// Checks the token or stream key, and the room's control: the part of [`authorize`](Rooms::authorize) that
+    /// [`steer`](Rooms::steer) shares. Beyond the limit on rooms the permit has no room.
     pub(crate) async fn authenticate(
         &self,
         credential: Credential<'_>,
@@ -128,27 +183,18 @@ impl Rooms {
             .steering
             .open(credential.secret, |edge| action.scope(edge))
             .await?;
-        let credential = Credential {
-            secret: opened.as_ref().map(|it| &*it.secret).or(credential.secret),
-            ..credential
-        };
+        let secret = opened
+            .as_ref()
+            .map(|content| &*content.secret)
+            .or(credential.secret);
+        let (auth, needs_control) = (&self.verifier.auth, action.needs_control());
         let always_expires = matches!(action, Action::Join(_) | Action::Share(..));
         let checked_at = match action {
-            Action::Meet(_, began) if !self.verifier.auth.streams_end() => began,
+            Action::Meet(_, began) if !auth.streams_end() => began,
             _ => None,
         };
-        let (verb, room, stream) = match action {
-            Action::Publish(Some((room, stream))) => (Verb::Publish, Some(room), Some(stream)),
-            Action::Publish(None) => (Verb::Publish, None, None),
-            Action::Watch(room, stream) | Action::Share(room, stream) => {
-                (Verb::Watch, Some(room), Some(stream))
-            }
-            Action::List(room) => (Verb::Watch, Some(room), None),
-            Action::Join(room) | Action::Meet(room, _) => (Verb::Join, Some(room), None),
-            Action::Administer(room) => (Verb::Administer, Some(room), None),
-            Action::Replay(room) => (Verb::Replay, Some(room), None),
-        };
-        let key = parse_key(credential.secret.filter(|_| verb == Verb::Publish))?;
+        let (verb, room, stream) = action.into_parts();
+        let key = parse_key(secret.filter(|_| verb == Verb::Publish))?;
         let (mut access, stream) = match (&key, room) {
             (Some(key), room) => {
                 // Calls to a controller are boxed: each HLS request would otherwise copy and hold their 19 KB.
@@ -158,21 +204,16 @@ impl Rooms {
             }
             (None, Some(room)) => (
                 self.verifier
-                    .check_token(credential.secret, &room, verb, checked_at)
+                    .check_token(secret, &room, verb, checked_at)
                     .await?,
                 stream,
             ),
             (None, None) => return Err(Denied::KeyInvalid(KeyError::Prefix.to_string())),
         };
-        if key.is_none() && !always_expires && !self.verifier.auth.streams_end() {
+        if key.is_none() && !always_expires && !auth.streams_end() {
             access.expires = None;
         }
-        if let Some(own) = self
-            .verifier
-            .auth
-            .tenant()
-            .filter(|it| *it != access.room.tenant)
-        {
+        if let Some(own) = auth.tenant().filter(|it| *it != access.room.tenant) {
             let why = format!("this edge serves only the tenant {own}");
             return Err(Denied::Forbidden(why));
         }
@@ -185,10 +226,8 @@ impl Rooms {
         let mut permit = Permit::new(access, credential.protocol, verb, stream);
         permit.key = key;
         permit.address = Some(credential.address);
-        // Beyond the limit on rooms the session itself is refused.
         permit.room = self.get(&permit.access.room).ok();
-        if let Some(room) = permit.room.as_ref().filter(|_| verb == Verb::Administer) {
-            // Unlike a session, a request cannot be checked later, when the room's bans have arrived.
+        if let Some(room) = permit.room.as_ref().filter(|_| needs_control) {
             room.known(RECONNECT_WAIT)
                 .await
                 .ok_or(Denied::KeysUnavailable)?;
@@ -212,9 +251,9 @@ impl Rooms {
         let (control, access) = (sent.unwrap_or(&none), &permit.access);
         let published = permit.published().cloned();
         let now_ms = unix_ms();
-        match permit.verb {
-            Verb::Replay => control::check_identity(control, access, now_ms)?,
-            _ => control::check(control, access, published.as_ref(), now_ms)?,
+        match permit.verb.is_for_recordings() {
+            true => control::check_identity(control, access, now_ms)?,
+            false => control::check(control, access, published.as_ref(), now_ms)?,
         }
         permit.marks = sent.map(|it| Marks::new(it, &access.identity, published.as_ref()));
         if let Some(room) = permit.room.as_ref().filter(|_| attends) {
@@ -239,8 +278,8 @@ fn auth_request(permit: &Permit, address: IpAddr) -> AuthRequest {
     AuthRequest {
         action: match (permit.verb, &permit.stream) {
             (Verb::Publish, _) => "publish",
-            (Verb::Watch, Some(_)) | (Verb::Replay, _) => "play",
-            (Verb::Watch, None) | (Verb::Join | Verb::Administer, _) => "join",
+            (Verb::Watch, Some(_)) | (Verb::Replay | Verb::Export, _) => "play",
+            (Verb::Watch, None) | (Verb::Join | Verb::Administer | Verb::Present, _) => "join",
         },
         tenant: room.tenant.to_string(),
         room: room.room.to_string(),

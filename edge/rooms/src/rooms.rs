@@ -49,6 +49,7 @@ use crate::{
     sessions::Sessions,
     steering::{self, Steering},
 };
+pub use longspan_access::auth::TooMany;
 
 /// A stream that the controllers omit stays available while its frames arrive, with pauses up to this long. Video that
 /// stands still is repeated more often.
@@ -56,14 +57,6 @@ const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 /// How often unused rooms are removed.
 const SWEEP: Duration = Duration::from_secs(1);
-
-/// The edge serves as many rooms as it may.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("this edge has reached its limit of {limit} rooms (limits.rooms)")]
-pub struct TooMany {
-    /// The limit.
-    pub limit: usize,
-}
 
 /// Sends an encoded envelope to its recipient, and returns the number of its connections.
 pub type SendDirect = Box<dyn Fn(Bytes) -> u32 + Send + Sync>;
@@ -86,8 +79,8 @@ pub struct Config {
 pub struct Rooms {
     /// The embedded forwarding node.
     pub node: Handle,
-    /// Checks tokens and stream keys.
-    pub verifier: Verifier,
+    /// Private, so that no protocol can accept a token without the rest of [`Rooms::authorize`].
+    pub(crate) verifier: Verifier,
     /// Calls the application.
     pub webhook: Webhook,
     /// Whether the edge is draining or stopping.
@@ -104,7 +97,7 @@ pub struct Rooms {
     pub stop: CancellationToken,
     /// Takes the controller's messages for single members.
     pub direct: OnceLock<SendDirect>,
-    slots: Pool,
+    pub(crate) slots: Pool,
     linger: Duration,
     open: Mutex<HashMap<RoomName, Entry>>,
     /// By tenant. Locked before anything else.

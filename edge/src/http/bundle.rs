@@ -14,7 +14,7 @@ use axum::{
 use longspan_media::VideoSource;
 use longspan_proto::ids::{Room, Stream};
 use longspan_rooms::metrics::rejected;
-use longspan_webrtc::{Client, Refusals, Role, View, Wanted};
+use longspan_webrtc::{Refusals, Role, View, Wanted};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -102,7 +102,7 @@ pub(super) async fn open(
     let room = Room::new(&room?.0)?;
     let (offer, wanted) = parse(body)?;
     let opening =
-        server(&shared)?.open_bundle(client(&room, &caller), offer.unwrap_or_default(), &wanted);
+        server(&shared)?.open_bundle(caller.webrtc(&room), offer.unwrap_or_default(), &wanted);
     let (opened, user, refusals) = opening.await?;
     let headers = webrtc::session_headers(&shared, &format!("/webrtc/{room}"), &user, &opened);
     Ok((
@@ -132,7 +132,7 @@ pub(super) async fn update(
     let Path((room, session)) = path?;
     let room = Room::new(&room)?;
     let (offer, wanted) = parse(body)?;
-    let changing = server(&shared)?.change_bundle(&session, client(&room, &caller), offer, &wanted);
+    let changing = server(&shared)?.change_bundle(&session, caller.webrtc(&room), offer, &wanted);
     let (answer, refusals) = changing.await?;
     Ok(response(answer, refusals))
 }
@@ -179,14 +179,6 @@ pub(super) async fn restart(
     responses((status = OK, description = "The session has ended"), Errors))]
 pub(super) async fn end(app: App, path: SessionPath) -> Result<StatusCode, ApiError> {
     webrtc::end(&app, &path?.1).await
-}
-
-fn client<'a>(room: &'a Room, caller: &'a Caller) -> Client<'a> {
-    Client {
-        room,
-        token: caller.token(),
-        address: caller.address(),
-    }
 }
 
 fn parse(

@@ -1,18 +1,21 @@
-//! Who sent a request.
+//! Who sent a request, and whether that user may do what it requests.
 
 use std::{convert::Infallible, net::IpAddr, sync::Arc};
 
 use axum::{
     extract::{ConnectInfo, FromRequestParts},
-    http::{HeaderMap, header, request::Parts},
+    http::{HeaderValue, header, request::Parts},
 };
-use longspan_rooms::{Credential, Protocol, pools::Slot};
+use longspan_access::auth::Denied;
+use longspan_proto::ids::Room;
+use longspan_rooms::{Action, Credential, Permit, Protocol, Rooms, pools::Slot, steering::Choice};
 
 use crate::shared::Shared;
 
 /// The credentials and options in a request.
 pub(crate) struct Caller {
-    headers: HeaderMap,
+    rooms: Arc<Rooms>,
+    authorization: Option<HeaderValue>,
     query: Option<String>,
     address: IpAddr,
     connection: Option<Arc<Slot>>,
@@ -30,7 +33,8 @@ impl FromRequestParts<Arc<Shared>> for Caller {
         let proxies = &shared.rooms.steering.proxies;
         let forwarded = parts.headers.get_all(proxies.header.name()).iter();
         Ok(Caller {
-            headers: parts.headers.clone(),
+            rooms: shared.rooms.clone(),
+            authorization: parts.headers.get(header::AUTHORIZATION).cloned(),
             query: parts.uri.query().map(str::to_owned),
             address: proxies.client(peer, forwarded.map(|value| value.as_bytes())),
             connection: parts.extensions.get().cloned(),
@@ -39,16 +43,24 @@ impl FromRequestParts<Arc<Shared>> for Caller {
 }
 
 impl Caller {
-    /// `Authorization: Bearer`, else `token` or `jwt` in the query. No form of a token needs
-    /// percent-encoding.
-    pub(crate) fn token(&self) -> Option<&str> {
-        let header = self.headers.get(header::AUTHORIZATION);
-        let bearer = header
-            .and_then(|value| value.to_str().ok())
-            .and_then(|value| value.split_once(' '))
-            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-            .map(|(_, token)| token.trim());
-        bearer.or_else(|| self.query_token().map(|(_, token)| token))
+    /// Checks whether it may do `action` at this edge.
+    pub(super) fn authorize(
+        &self,
+        protocol: Protocol,
+        action: Action,
+    ) -> impl Future<Output = Result<Permit, Denied>> {
+        self.rooms.authorize(self.credential(protocol), action)
+    }
+
+    /// Checks whether it may be sent to another edge for `action`.
+    pub(super) async fn steer(&self, action: Action) -> Result<Choice<'_>, Denied> {
+        let credential = self.credential(Protocol::http("http"));
+        self.rooms.steer(credential, action).await
+    }
+
+    /// Its token or stream key.
+    pub(super) fn token(&self) -> Option<&str> {
+        token(self.authorization.as_ref(), self.query())
     }
 
     /// `skips=1` in the query: repeated state may be left out for this member. It is in the query
@@ -75,19 +87,23 @@ impl Caller {
 
     /// The query parameter with the token: its name and the token.
     pub(super) fn query_token(&self) -> Option<(&str, &str)> {
-        self.pairs()
-            .filter_map(|pair| pair.split_once('='))
-            .find(|(name, _)| matches!(*name, "token" | "jwt"))
+        query_token(self.query())
     }
 
     /// The token or stream key, with the client's address.
-    pub(crate) fn credential(&self, protocol: Protocol) -> Credential<'_> {
+    fn credential(&self, protocol: Protocol) -> Credential<'_> {
         Credential {
             secret: self.token(),
             address: self.address,
             protocol,
             connection: self.connection.as_deref(),
         }
+    }
+
+    /// The same for a WebRTC session, which authorizes each of its streams.
+    pub(super) fn webrtc<'a>(&'a self, room: &'a Room) -> longspan_webrtc::Client<'a> {
+        let credential = self.credential(longspan_webrtc::WHEP);
+        longspan_webrtc::Client { room, credential }
     }
 
     /// The same for LiveKit's protocol, whose token may also be in the query as `access_token`.
@@ -109,7 +125,8 @@ impl Caller {
     pub(super) fn with_directives_only(&self) -> Caller {
         let directives = self.pairs().filter(|pair| pair.starts_with("_HLS_"));
         Caller {
-            headers: HeaderMap::new(),
+            rooms: self.rooms.clone(),
+            authorization: None,
             query: Some(directives.collect::<Vec<_>>().join("&")),
             address: self.address,
             connection: self.connection.clone(),
@@ -118,7 +135,7 @@ impl Caller {
 
     /// Whether the request has an `Authorization` header.
     pub(super) fn has_authorization(&self) -> bool {
-        self.headers.contains_key(header::AUTHORIZATION)
+        self.authorization.is_some()
     }
 
     /// The parameters of the query, as `name=value`.
@@ -127,34 +144,32 @@ impl Caller {
     }
 }
 
+/// `Authorization: Bearer`, else `token` or `jwt` in the query. No form of a token needs percent-encoding.
+fn token<'a>(authorization: Option<&'a HeaderValue>, query: &'a str) -> Option<&'a str> {
+    let bearer = authorization
+        .and_then(|value| value.to_str().ok()?.split_once(' '))
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+        .map(|(_, token)| token.trim());
+    bearer.or_else(|| query_token(query).map(|(_, token)| token))
+}
+
+/// The first parameter with a token: its name and the token.
+pub(super) fn query_token(query: &str) -> Option<(&str, &str)> {
+    let mut parameters = query.split('&').filter_map(|pair| pair.split_once('='));
+    parameters.find(|(name, _)| matches!(*name, "token" | "jwt"))
+}
+
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
-
     use super::*;
-
-    fn token(headers: &[(header::HeaderName, &str)], query: Option<&str>) -> Option<String> {
-        let headers = headers
-            .iter()
-            .map(|(name, value)| (name.clone(), HeaderValue::from_str(value).unwrap()))
-            .collect();
-        let caller = Caller {
-            headers,
-            query: query.map(str::to_owned),
-            address: [127, 0, 0, 1].into(),
-            connection: None,
-        };
-        caller.token().map(str::to_owned)
-    }
 
     #[test]
     fn a_token_comes_by_header_or_query() {
-        let bearer = [(header::AUTHORIZATION, "Bearer a.b.c")];
-        assert_eq!(token(&bearer, Some("token=x")).as_deref(), Some("a.b.c"));
-        assert_eq!(token(&[], Some("v=1&token=x.y")).as_deref(), Some("x.y"));
-        assert_eq!(token(&[], Some("jwt=x.y")).as_deref(), Some("x.y"));
-        let basic = [(header::AUTHORIZATION, "Basic dTpw")];
-        assert_eq!(token(&basic, None), None);
-        assert_eq!(token(&[], Some("tokens=1")), None);
+        let [bearer, basic] = ["Bearer a.b.c", "Basic dTpw"].map(HeaderValue::from_static);
+        assert_eq!(token(Some(&bearer), "token=x"), Some("a.b.c"));
+        assert_eq!(token(None, "v=1&token=x.y"), Some("x.y"));
+        assert_eq!(token(None, "jwt=x.y"), Some("x.y"));
+        assert_eq!(token(Some(&basic), ""), None);
+        assert_eq!(token(None, "tokens=1"), None);
     }
 }

@@ -61,10 +61,7 @@ pub(super) async fn lease(
     let (Path((room, stream)), streams) = (path?, &shared.streams);
     let action = Action::Watch(Room::new(&room)?, Stream::new(&stream)?);
     let protocol = Protocol::http("hls");
-    let permit = streams
-        .rooms
-        .authorize(caller.credential(protocol), action)
-        .await?;
+    let permit = caller.authorize(protocol, action).await?;
     streams.rooms.admission.admit(protocol)?;
     let cdn = streams.rooms.cdn_lease(&permit).map(|it| CdnLease {
         url: it.url,

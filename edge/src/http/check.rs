@@ -200,9 +200,7 @@ pub(super) async fn session(
     webrtc::check_type(&headers, webrtc::SDP)?;
     let (room, stream) = (&user.room.room, Stream::new(&UNPUBLISHED)?);
     let streams = &shared.streams;
-    let permit = streams
-        .rooms
-        .authorize_report(caller.credential(CHECK), room.clone(), stream);
+    let permit = caller.authorize(CHECK, Action::Report(room.clone(), stream));
     let opened = webrtc::server(&shared)?.play(permit.await?, offer).await?;
     let (server, name) = (shared.webrtc.clone(), opened.name.clone());
     let close = async move {
@@ -228,12 +226,8 @@ async fn admit(
     bytes: u64,
 ) -> Result<Permit, ApiError> {
     let action = Action::List(Room::new(&room?.0)?);
-    let streams = &shared.streams;
-    let permit = streams
-        .rooms
-        .authorize(caller.credential(CHECK), action)
-        .await?;
-    streams.admit_unless_saturated(&permit)?;
+    let permit = caller.authorize(CHECK, action).await?;
+    shared.streams.admit_unless_saturated(&permit)?;
     let (user, mut budget) = (&permit.access, shared.check_budget.lock());
     let tenancy = shared.streams.node.pools().tenancy();
     if !budget.take(Instant::now(), &tenancy, &user.room, &user.identity, bytes) {

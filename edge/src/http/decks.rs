@@ -93,15 +93,9 @@ impl From<control::Deck> for Deck {
     }
 }
 
-/// A token needs `roomAdmin`. At an open edge everybody may teach.
-async fn teacher(shared: &Shared, room: &str, caller: &Caller) -> Result<Permit, ApiError> {
-    let action = caller
-        .token()
-        .map_or(Action::List as fn(Room) -> Action, |_| Action::Administer);
-    Ok(shared
-        .rooms
-        .authorize(caller.credential(SLIDES), action(Room::new(room)?))
-        .await?)
+async fn teacher(room: &str, caller: &Caller) -> Result<Permit, ApiError> {
+    let action = Action::Present(Room::new(room)?);
+    Ok(caller.authorize(SLIDES, action).await?)
 }
 
 /// List a room's decks of slides
@@ -115,7 +109,7 @@ pub(super) async fn list(
     path: Result<Path<String>, PathRejection>,
     caller: Caller,
 ) -> Result<impl IntoResponse, ApiError> {
-    let permit = teacher(&shared, &path?.0, &caller).await?;
+    let permit = teacher(&path?.0, &caller).await?;
     let decks = shared
         .decks
         .list(&permit.access.room)
@@ -146,7 +140,7 @@ pub(super) async fn add(
 ) -> Result<Response, ApiError> {
     let body = Lingering::new(body);
     let Path(room) = path?;
-    let permit = teacher(&shared, &room, &caller).await?;
+    let permit = teacher(&room, &caller).await?;
     shared.rooms.admission.admit(SLIDES)?;
     let title = query
         .map_err(|why| DeckError::Invalid(why.body_text()))?
@@ -249,7 +243,7 @@ pub(super) async fn delete(
     caller: Caller,
 ) -> Result<Json<Deck>, ApiError> {
     let Path((room, id)) = path?;
-    let access = teacher(&shared, &room, &caller).await?.access;
+    let access = teacher(&room, &caller).await?.access;
     Ok(Json(
         shared
             .decks
@@ -276,10 +270,8 @@ pub(super) async fn page(
     (request, caller): (HeaderMap, Caller),
 ) -> Result<Response, ApiError> {
     let (Path((room, deck, page)), streams) = (path?, &shared.streams);
-    let permit = streams
-        .rooms
-        .authorize(caller.credential(SLIDES), Action::List(Room::new(&room)?))
-        .await?;
+    let action = Action::GetSlide(Room::new(&room)?);
+    let permit = caller.authorize(SLIDES, action).await?;
     let image = shared
         .decks
         .page(&permit.access.room, &format!("{deck}/{page}"), false)

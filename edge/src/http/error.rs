@@ -139,6 +139,7 @@ impl From<PathRejection> for ApiError {
 impl From<Denied> for ApiError {
     fn from(denied: Denied) -> ApiError {
         let status = match denied {
+            Denied::TooManyRooms(error) => return error.into(),
             Denied::Missing
             | Denied::UnknownKey
             | Denied::Expired
@@ -188,48 +189,38 @@ impl From<TooMany> for ApiError {
 
 impl From<Refused> for ApiError {
     fn from(refused: Refused) -> ApiError {
-        let status = match &refused {
+        let status = match refused {
+            Refused::Denied(denied) => return denied.into(),
+            Refused::GoingAway(away) => return away.into(),
+            Refused::TooManyRooms(error) => return error.into(),
             Refused::Held(_) => StatusCode::CONFLICT,
-            Refused::Denied(Denied::Overloaded) => StatusCode::SERVICE_UNAVAILABLE,
-            Refused::Refused(_) | Refused::Reserved(_) | Refused::Denied(_) => {
-                StatusCode::FORBIDDEN
-            }
+            Refused::Refused(_) | Refused::Reserved(_) => StatusCode::FORBIDDEN,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        match refused {
-            Refused::GoingAway(away) => away.into(),
-            Refused::TooManyRooms(error) => error.into(),
-            refused => ApiError::new(status, refused.slug(), refused.to_string()),
-        }
+        ApiError::new(status, refused.slug(), refused.to_string())
     }
 }
 
 impl From<WatchError> for ApiError {
     fn from(error: WatchError) -> ApiError {
-        if let WatchError::GoingAway(away) = error {
-            return away.into();
-        }
-        let (status, limit) = match &error {
+        let (status, limit) = match error {
+            WatchError::Denied(denied) => return denied.into(),
+            WatchError::GoingAway(away) => return away.into(),
             WatchError::UnknownStream { .. } | WatchError::UnknownTrack { .. } => {
                 (StatusCode::NOT_FOUND, None)
             }
-            WatchError::Denied(Denied::Overloaded) => (StatusCode::SERVICE_UNAVAILABLE, None),
-            WatchError::Denied(_) => (StatusCode::FORBIDDEN, None),
             WatchError::Silent { .. } => (StatusCode::GATEWAY_TIMEOUT, None),
-            WatchError::Unavailable { .. } | WatchError::Stopping | WatchError::GoingAway(_) => {
+            WatchError::Unavailable { .. } | WatchError::Stopping => {
                 (StatusCode::SERVICE_UNAVAILABLE, None)
             }
             WatchError::TooManyViewers { limit }
             | WatchError::TooManyStreams { limit }
             | WatchError::TooManyTranscodes { limit }
             | WatchError::TooManyRooms(TooMany { limit }) => {
-                (StatusCode::SERVICE_UNAVAILABLE, Some(*limit))
+                (StatusCode::SERVICE_UNAVAILABLE, Some(limit))
             }
         };
         let refused = ApiError::new(status, error.slug(), error.to_string());
-        match limit {
-            Some(limit) => refused.with_limit(limit),
-            None => refused,
-        }
+        ApiError { limit, ..refused }
     }
 }

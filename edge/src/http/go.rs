@@ -13,7 +13,7 @@ use axum::{
 };
 use bytes::Bytes;
 use longspan_proto::ids::Room;
-use longspan_rooms::{Action, Protocol, steering::Choice};
+use longspan_rooms::{Action, steering::Choice};
 use serde::Serialize;
 use utoipa::{IntoResponses, ToSchema};
 
@@ -185,7 +185,7 @@ pub(super) async fn ping(State(shared): App) -> Response {
 }
 
 async fn media(shared: &Shared, target: &Target, caller: &Caller) -> Result<Response, ApiError> {
-    let choice = target.steer(&shared.streams, caller).await?;
+    let choice = caller.steer(target.action.clone()).await?;
     shared.rooms.steering.wait_for_loads().await;
     Ok(redirect(match choice.send(false, target.is_hls) {
         Some(destination) => target.at(destination, caller, None),
@@ -194,13 +194,11 @@ async fn media(shared: &Shared, target: &Target, caller: &Caller) -> Result<Resp
 }
 
 async fn member<'a>(
-    shared: &'a Shared,
+    shared: &Shared,
     Path(room): Path<String>,
-    caller: &Caller,
+    caller: &'a Caller,
 ) -> Result<Choice<'a>, ApiError> {
-    let credential = caller.credential(Protocol::http("http"));
-    let action = Action::Join(Room::new(&room)?);
-    let choice = shared.rooms.steer(credential, action).await?;
+    let choice = caller.steer(Action::Join(Room::new(&room)?)).await?;
     shared.rooms.steering.wait_for_loads().await;
     Ok(choice)
 }

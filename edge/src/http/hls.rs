@@ -120,10 +120,7 @@ async fn answer(
 ) -> Result<Response, ApiError> {
     let (streams, stream) = (&shared.streams, Stream::new(stream)?);
     let action = Action::Watch(Room::new(room)?, stream.clone());
-    let permit = streams
-        .rooms
-        .authorize(caller.credential(Protocol::http("hls")), action)
-        .await?;
+    let permit = caller.authorize(Protocol::http("hls"), action).await?;
     if matches!(Name::parse(file), Some(Name::Playlist | Name::Multivariant)) {
         streams.admit_hls_viewer(&permit)?;
     }

@@ -56,9 +56,8 @@ pub(super) async fn file(
     let action = Action::Watch(Room::new(&room)?, ids::Stream::new(stream)?);
     let rendition = caller.parameter("track").map(Track::new).transpose()?;
     let streams = &shared.streams;
-    let permit = streams
-        .rooms
-        .authorize(caller.credential(Protocol::http(format.name())), action)
+    let permit = caller
+        .authorize(Protocol::http(format.name()), action)
         .await?;
     let body = if method == Method::HEAD {
         streams

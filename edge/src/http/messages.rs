@@ -40,10 +40,7 @@ pub(super) async fn open(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, ApiError> {
     let action = Action::Join(Room::new(&room?.0)?);
-    let permit = shared
-        .rooms
-        .authorize(caller.credential(WEBSOCKET), action)
-        .await?;
+    let permit = caller.authorize(WEBSOCKET, action).await?;
     shared.streams.admit_unless_saturated(&permit)?;
     let upgrade =
         upgrade.map_err(|e| ApiError::new(e.status(), "not_a_websocket", e.body_text()))?;

@@ -57,10 +57,7 @@ pub(super) async fn open(
     let (Path((room, stream)), streams) = (path?, shared.streams.clone());
     let stream = Stream::new(&stream)?;
     let action = Action::Share(ids::Room::new(&room)?, stream.clone());
-    let permit = streams
-        .rooms
-        .authorize(caller.credential(P2P), action)
-        .await?;
+    let permit = caller.authorize(P2P, action).await?;
     let upgrade =
         upgrade.map_err(|e| ApiError::new(e.status(), "not_a_websocket", e.body_text()))?;
     streams.rooms.admission.admit(P2P)?;

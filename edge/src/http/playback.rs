@@ -15,7 +15,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use longspan_proto::ids::{Room, Stream};
-use longspan_rooms::Protocol;
+use longspan_rooms::{Action, Protocol};
 
 use super::{
     caller::Caller,
@@ -49,19 +49,14 @@ pub(super) async fn probe(
     caller: Caller,
 ) -> Result<Response, ApiError> {
     let Path((room, stream)) = path?;
-    let (room, stream) = (Room::new(&room)?, Stream::new(&stream)?);
+    let action = Action::Report(Room::new(&room)?, Stream::new(&stream)?);
     let bytes = caller.parameter("bytes").unwrap_or("0");
     let size = bytes.parse().ok().filter(|size| *size <= MAX_PROBE);
     let size: usize = size.ok_or_else(|| {
         let message = format!("bytes={bytes:?} is not a number from 0 to {MAX_PROBE}");
         ApiError::new(StatusCode::BAD_REQUEST, "invalid_query", message)
     })?;
-    let credential = caller.credential(Protocol::http("probe"));
-    let streams = &shared.streams;
-    let permit = streams
-        .rooms
-        .authorize_report(credential, room, stream)
-        .await?;
+    let permit = caller.authorize(Protocol::http("probe"), action).await?;
     if size > 0 {
         let (user, mut budget) = (&permit.access, shared.probe_budget.lock());
         let tenancy = shared.streams.node.pools().tenancy();
@@ -80,7 +75,7 @@ pub(super) async fn probe(
             ));
         }
         drop(budget);
-        streams.rooms.meter(&permit)?.sent(size);
+        shared.rooms.meter(&permit)?.sent(size);
     }
     Ok(([(header::CACHE_CONTROL, "no-store")], PADDING.slice(..size)).into_response())
 }
@@ -105,12 +100,8 @@ pub(super) async fn report(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<StatusCode, ApiError> {
     let Path((room, stream)) = path?;
-    let (room, stream) = (Room::new(&room)?, Stream::new(&stream)?);
-    let credential = caller.credential(Protocol::http("http"));
-    let permit = shared
-        .rooms
-        .authorize_report(credential, room, stream)
-        .await?;
+    let action = Action::Report(Room::new(&room)?, Stream::new(&stream)?);
+    let permit = caller.authorize(Protocol::http("http"), action).await?;
     let body = body.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;
     let report = serde_json::from_slice(&body)
         .map_err(|why| ApiError::new(StatusCode::BAD_REQUEST, "bad_request", why.to_string()))?;

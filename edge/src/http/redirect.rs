@@ -36,11 +36,11 @@ pub(super) async fn to_other_edge(
     let location = match elsewhere.filter(|_| !caller.has_authorization()) {
         // The credential of a redirect is valid only here.
         Some(_) if caller.token().is_some_and(is_redirect_credential) => {
-            steered(&shared, &target, &caller, None).await
+            steered(&target, &caller, None).await
         }
         Some(Elsewhere(edge)) => Some(url(&edge, &target.path, caller.query())),
         None if is_full && !caller.pairs().any(|pair| pair == REDIRECTED) => {
-            steered(&shared, &target, &caller, Some(REDIRECTED)).await
+            steered(&target, &caller, Some(REDIRECTED)).await
         }
         None => None,
     };
@@ -53,12 +53,7 @@ pub(super) async fn to_other_edge(
 }
 
 /// The target's URL at the best other edge, if one has room.
-async fn steered(
-    shared: &Shared,
-    target: &Target,
-    caller: &Caller,
-    parameter: Option<&str>,
-) -> Option<String> {
-    let choice = target.steer(&shared.streams, caller).await.ok()?;
+async fn steered(target: &Target, caller: &Caller, parameter: Option<&str>) -> Option<String> {
+    let choice = caller.steer(target.action.clone()).await.ok()?;
     Some(target.at(choice.send(true, target.is_hls)?, caller, parameter))
 }

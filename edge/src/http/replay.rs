@@ -18,7 +18,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::TryStreamExt;
-use longspan_access::auth::Denied;
 use longspan_proto::{
     control::{FindRecordingsRequest, FoundRecording},
     ids::Room,
@@ -127,10 +126,7 @@ pub(super) async fn list(
     caller: Caller,
 ) -> Result<impl IntoResponse, ApiError> {
     let (streams, action) = (&shared.streams, Action::Replay(Room::new(&path?.0)?));
-    let permit = streams
-        .rooms
-        .authorize(caller.credential(REPLAY), action)
-        .await?;
+    let permit = caller.authorize(REPLAY, action).await?;
     let request = FindRecordingsRequest {
         tenant: permit.access.room.tenant.to_string(),
         room: permit.access.room.room.to_string(),
@@ -157,14 +153,8 @@ pub(super) async fn export(
     caller: Caller,
 ) -> Result<Json<Recording>, ApiError> {
     let (Path((room, id)), streams) = (path?, &shared.streams);
-    let access = streams
-        .rooms
-        .authorize(caller.credential(REPLAY), Action::Replay(Room::new(&room)?))
-        .await?
-        .access;
-    if !access.is_admin && caller.token().is_some() {
-        return Err(Denied::Forbidden("it has no grant video.roomAdmin".into()).into());
-    }
+    let action = Action::Export(Room::new(&room)?);
+    let access = caller.authorize(REPLAY, action).await?.access;
     let request = FindRecordingsRequest {
         tenant: access.room.tenant.to_string(),
         room,

@@ -106,10 +106,7 @@ async fn open(
     caller: &Caller,
 ) -> Result<(Permit, Arc<Room>), ApiError> {
     let action = Action::List(ids::Room::new(&path?.0)?);
-    let permit = shared
-        .rooms
-        .authorize(caller.credential(Protocol::http("http")), action)
-        .await?;
+    let permit = caller.authorize(Protocol::http("http"), action).await?;
     let room = shared.rooms.get(&permit.access.room)?;
     Ok((permit, room))
 }

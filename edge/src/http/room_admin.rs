@@ -43,11 +43,8 @@ pub(super) async fn forward(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, ApiError> {
     let room = Room::new(path?.first().map_or("", String::as_str))?;
-    let credential = caller.credential(Protocol::http("http"));
-    let permit = shared
-        .rooms
-        .authorize(credential, Action::Administer(room))
-        .await?;
+    let action = Action::Administer(room);
+    let permit = caller.authorize(Protocol::http("http"), action).await?;
     let body = body.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;
     let accept = headers.get(header::ACCEPT).and_then(|it| it.to_str().ok());
     let request = HttpRequest {

@@ -6,14 +6,13 @@ use axum::{
 };
 use longspan_access::redirect::is_redirect_credential;
 use longspan_proto::ids::{Room, Stream};
-use longspan_rooms::{
-    Action, Protocol,
-    steering::{Choice, Destination},
-};
-use longspan_streams::Streams;
+use longspan_rooms::{Action, steering::Destination};
 use serde::Deserialize;
 
-use super::{caller::Caller, error::ApiError};
+use super::{
+    caller::{Caller, query_token},
+    error::ApiError,
+};
 
 /// In the query: a full edge has redirected the request, so no other one does.
 pub(super) const REDIRECTED: &str = "redirected=1";
@@ -22,7 +21,7 @@ pub(super) const REDIRECTED: &str = "redirected=1";
 pub(super) struct Target {
     /// Without `/go`.
     pub(super) path: String,
-    action: Action,
+    pub(super) action: Action,
     pub(super) is_hls: bool,
 }
 
@@ -56,16 +55,6 @@ impl<S: Send + Sync> FromRequestParts<S> for Target {
 }
 
 impl Target {
-    /// Checks whether the caller may have it.
-    pub(super) async fn steer<'a>(
-        &self,
-        streams: &'a Streams,
-        caller: &Caller,
-    ) -> Result<Choice<'a>, ApiError> {
-        let credential = caller.credential(Protocol::http("http"));
-        Ok(streams.rooms.steer(credential, self.action.clone()).await?)
-    }
-
     /// Its URL at another edge, with a further query parameter.
     pub(super) fn at(
         &self,
@@ -79,10 +68,9 @@ impl Target {
             && !caller.token().is_some_and(is_redirect_credential);
         let token = destination.credential.filter(|_| !keeps_token);
         let token = token.map(|credential| format!("token={credential}"));
-        let is_token = |pair: &str| pair.starts_with("token=") || pair.starts_with("jwt=");
         let kept = caller
             .pairs()
-            .filter(|pair| token.is_none() || !is_token(pair));
+            .filter(|pair| token.is_none() || query_token(pair).is_none());
         let query: Vec<&str> = kept.chain(parameter).chain(token.as_deref()).collect();
         url(&destination.url, &self.path, &query.join("&"))
     }

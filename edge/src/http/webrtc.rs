@@ -57,10 +57,7 @@ pub(super) async fn publish(
 ) -> Result<Response, ApiError> {
     let Path((room, stream)) = path?;
     let action = Action::Publish(Some((Room::new(&room)?, Stream::new(&stream)?)));
-    let permit = shared
-        .rooms
-        .authorize(caller.credential(WHIP), action)
-        .await?;
+    let permit = caller.authorize(WHIP, action).await?;
     check_type(&headers, SDP)?;
     shared.rooms.admission.admit(WHIP)?;
     let source = caller
@@ -103,10 +100,7 @@ pub(super) async fn play(
 ) -> Result<Response, ApiError> {
     let Path((room, stream)) = path?;
     let action = Action::Watch(Room::new(&room)?, Stream::new(&stream)?);
-    let permit = shared
-        .rooms
-        .authorize(caller.credential(WHEP), action)
-        .await?;
+    let permit = caller.authorize(WHEP, action).await?;
     check_type(&headers, SDP)?;
     let user = permit.access.clone();
     let opened = server(&shared)?.play(permit, body).await?;

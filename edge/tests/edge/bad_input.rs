@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{
     backbone::{Backbone, PATIENCE, node_config},
-    client::{get, get_once_there, last_words, packets, publish, request, token},
+    client::{get, get_once_there, last_words, packets, publish, request},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,29 +53,6 @@ async fn http_errors_name_the_reason() {
     assert!(preflight.headers.contains("access-control-allow-methods"));
     let page = get(&backbone, "/classroom/math").await;
     assert!(page.text().starts_with("<!doctype html>"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_closed_edge_asks_for_tokens() {
-    let backbone = Backbone::with(false, Limits::default()).await;
-    let missing = get(&backbone, "/rooms/math").await;
-    assert_eq!(
-        (missing.status, missing.json()["error"].as_str()),
-        (401, Some("token_missing"))
-    );
-    let good = token("anna", json!({}));
-    let header = format!("Authorization: Bearer {good}\r\n");
-    assert_eq!(
-        request(&backbone, "GET", "/rooms/math", &header)
-            .await
-            .status,
-        200
-    );
-    let other = get(&backbone, &format!("/rooms/physics?jwt={good}")).await;
-    assert_eq!(
-        (other.status, other.json()["error"].as_str()),
-        (403, Some("forbidden"))
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,8 +45,6 @@ async fn streams_are_added_refused_and_removed_one_by_one() {
     let mut directions = vec!["recvonly", "sendonly"];
 
     let body = json!({"sdp": offer(&directions), "streams": [watched(1, "0"), own(2)]});
-    let anonymous = declare(&edge, "POST", "/webrtc/math", body.clone()).await;
-    assert_eq!(anonymous.status, 401);
     let path = format!("/webrtc/math?token={listener}");
     let opened = declare(&edge, "POST", &path, body).await;
     assert_eq!(refused(&opened), json!([[2, "forbidden"]]));

@@ -3,13 +3,12 @@
 use std::{
     io::Write,
     process::{Command, Stdio},
-    time::SystemTime,
 };
 
-use longspan_edge::auth::{Auth, Config, Verb};
-use longspan_proto::ids::Room;
+use longspan_edge::Limits;
+use longspan_rooms::{Action, Credential, Protocol};
 
-use super::client::SECRET;
+use super::{backbone::Backbone, client::SECRET};
 
 /// Runs the page's example in a language; returns what it prints.
 fn run(language: &str, program: &str, args: &[&str]) -> String {
@@ -32,21 +31,22 @@ fn run(language: &str, program: &str, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-#[test]
-fn tokens_of_the_examples_are_accepted() {
-    let config = Config {
-        jwt_keys: [("school".to_owned(), SECRET.to_owned())].into(),
-        ..Config::default()
-    };
-    let auth = Auth::new(&config).unwrap();
-    let room = Room::new("math").unwrap();
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let now = now.unwrap().as_secs();
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_of_the_examples_are_accepted() {
+    let edge = Backbone::with(false, Limits::default()).await;
+    let rooms = &edge.edge.streams().rooms;
     for token in [
         run("python", "python3", &["-"]),
         run("js", "node", &["--input-type=module", "-"]),
     ] {
-        let access = auth.admit(Some(&token), &room, Verb::Watch, now).unwrap();
+        let credential = Credential {
+            secret: Some(&token),
+            address: [127, 0, 0, 1].into(),
+            protocol: Protocol::http("http"),
+            connection: None,
+        };
+        let action = Action::List("math".parse().unwrap());
+        let access = rooms.authorize(credential, action).await.unwrap().access;
         assert_eq!(access.identity, "anna");
         assert!(!access.can_publish);
     }

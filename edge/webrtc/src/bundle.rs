@@ -1,9 +1,9 @@
 //! A session with many streams in both directions. The client declares all that it wants, and again at each change.
 
-use std::{collections::BTreeSet, net::IpAddr, time::Instant};
+use std::{collections::BTreeSet, time::Instant};
 
 use futures_util::future::join_all;
-use longspan_access::auth::Access;
+use longspan_access::auth::{Access, Denied};
 use longspan_media::VideoSource;
 use longspan_proto::ids::{Room, Stream};
 use longspan_rooms::{Action, Credential, Permit};
@@ -29,10 +29,8 @@ const MAX_STREAMS: usize = 32;
 pub struct Client<'a> {
     /// The room of all its streams.
     pub room: &'a Room,
-    /// It must allow each stream that is new in the request.
-    pub token: Option<&'a str>,
-    /// The client's address.
-    pub address: IpAddr,
+    /// It must allow each stream that is new in the request. The protocol is set for each.
+    pub credential: Credential<'a>,
 }
 
 /// A stream that a client wants in its session.
@@ -92,7 +90,7 @@ impl Server {
         let bundle = self.bundle(&opened.name);
         let bundle = bundle.ok_or(OpenError::Streams("the session has ended".to_owned()))?;
         let mut bundle = bundle.lock().await;
-        bundle.room = Some(client.room.clone());
+        bundle.room = Some(user.room.clone());
         let mut refusals = self.add(&mut bundle, wanted.iter().zip(admitted)).await;
         if refusals.len() == wanted.len() {
             connection.close().await;
@@ -112,7 +110,7 @@ impl Server {
         check(wanted).map_err(|error| ChangeError::Streams(error.to_string()))?;
         let bundle = self.bundle(name).ok_or(ChangeError::Unknown)?;
         let mut bundle = bundle.lock().await;
-        if bundle.room.as_ref() != Some(client.room) {
+        if bundle.room.as_ref().map(|name| &name.room) != Some(client.room) {
             return Err(ChangeError::Unknown);
         }
         if !bundle.admits_change(Instant::now()) {
@@ -159,10 +157,8 @@ impl Server {
             Role::Publish(_) => (WHIP, Action::Publish(Some((room, stream)))),
         };
         let credential = Credential {
-            connection: None,
-            secret: client.token,
-            address: client.address,
             protocol,
+            ..client.credential
         };
         let permit = self.streams.rooms.authorize(credential, action).await?;
         let user = permit.access.clone();
@@ -190,8 +186,12 @@ impl Server {
             let is_watched = matches!(wanted.role, Role::Watch(_));
             let lines =
                 bundle.free_lines(wanted.audio.as_deref(), wanted.video.as_deref(), is_watched);
-            let placed = admitted
-                .and_then(|(_, admitted)| Ok((admitted, lines.map_err(OpenError::Streams)?)));
+            let placed = admitted.and_then(|(user, admitted)| {
+                if bundle.room != Some(user.room) {
+                    return Err(Denied::Forbidden("it is for another tenant".to_owned()).into());
+                }
+                Ok((admitted, lines.map_err(OpenError::Streams)?))
+            });
             bundle.streams.insert(
                 wanted.id,
                 placed.as_ref().map(|it| it.1).unwrap_or_default(),

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_proto::ids::Room;
+use longspan_proto::ids::RoomName;
 use str0m::media::MediaKind;
 
 use crate::{
@@ -22,7 +22,7 @@ const CHANGE_WINDOW: Duration = Duration::from_secs(10);
 pub(crate) struct Bundle {
     pub(crate) connection: Connection,
     /// `None` until its first streams are added.
-    pub(crate) room: Option<Room>,
+    pub(crate) room: Option<RoomName>,
     pub(crate) lines: Vec<Line>,
     /// Also those that were refused or have ended, until the client drops them.
     pub(crate) streams: BTreeMap<StreamId, Lines>,

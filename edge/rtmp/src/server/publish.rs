@@ -46,10 +46,11 @@ impl Connection {
             .await;
         let permit = permit.map_err(|denied| {
             // Encoders do not retry after `DENIED`.
-            let code = if let Denied::KeyUnchecked(_) | Denied::KeysUnavailable = denied {
-                REJECTED
-            } else {
-                DENIED
+            let code = match denied {
+                Denied::KeyUnchecked(_) | Denied::KeysUnavailable | Denied::TooManyRooms(_) => {
+                    REJECTED
+                }
+                _ => DENIED,
             };
             self.reject(code, denied.slug(), denied)
         })?;

@@ -60,10 +60,12 @@ fn files(path: &str) -> &'static [&'static str] {
 
 #[test]
 fn the_table_has_every_route() {
-    let mut served = BTreeSet::new();
+    let (mut served, mut ids) = (BTreeSet::new(), BTreeSet::new());
     let document = json!(longspan_edge::openapi());
     for (path, operations) in document["paths"].as_object().unwrap() {
         for (method, operation) in operations.as_object().unwrap() {
+            let id = operation["operationId"].as_str().unwrap();
+            assert!(ids.insert(id), "two operations have the ID {id}");
             let needs_token = operation["security"] != json!([{}]);
             served.insert((method.to_uppercase(), path.as_str(), needs_token));
         }
