@@ -162,6 +162,15 @@ impl Rooms {
         Ok(permit)
     }
 
+    /// Checks the room's control if that was unknown when `permit` was given. For a response that has waited for the
+    /// room's state; a session follows [`Permit::ended`] instead.
+    pub fn recheck(&self, permit: &mut Permit) -> Result<(), Denied> {
+        match permit.marks {
+            Some(_) => Ok(()),
+            None => self.check_control(permit, false),
+        }
+    }
+
     /// Replaces whose tokens are accepted from now on. An error changes nothing.
     pub fn change_auth(&self, config: &auth::Config) -> Result<(), auth::ConfigError> {
         self.verifier.auth.change(config)

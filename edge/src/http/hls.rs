@@ -120,7 +120,7 @@ async fn answer(
 ) -> Result<Response, ApiError> {
     let (streams, stream) = (&shared.streams, Stream::new(stream)?);
     let action = Action::Watch(Room::new(room)?, stream.clone());
-    let permit = caller.authorize(Protocol::http("hls"), action).await?;
+    let mut permit = caller.authorize(Protocol::http("hls"), action).await?;
     if matches!(Name::parse(file), Some(Name::Playlist | Name::Multivariant)) {
         streams.admit_hls_viewer(&permit)?;
     }
@@ -131,16 +131,10 @@ async fn answer(
         ];
         return Ok((StatusCode::TEMPORARY_REDIRECT, headers).into_response());
     }
-    serve(
-        shared,
-        &permit,
-        (&stream, file),
-        track,
-        method,
-        request,
-        caller,
-    )
-    .await
+    let names = (&stream, file);
+    let response = serve(shared, &permit, names, track, method, request, caller).await;
+    shared.rooms.recheck(&mut permit)?;
+    response
 }
 
 /// The URL of a segment or part at the CDN, for a player that knows nothing of signed paths. Its playlist stays here.

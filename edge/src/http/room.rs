@@ -41,11 +41,12 @@ pub(super) async fn show(
     path: RoomPath,
     caller: Caller,
 ) -> Result<Json<RoomInfo>, ApiError> {
-    let (_, room) = open(&shared, path, &caller).await?;
+    let (mut permit, room) = open(&shared, path, &caller).await?;
     let Some(state) = room.known(shared.streams.limits.room_wait).await else {
         let room = room.name().room.to_string();
         return Err(WatchError::Unavailable { room }.into());
     };
+    shared.rooms.recheck(&mut permit)?;
     Ok(Json(RoomInfo::new(&shared, &room, &state).await))
 }
 

@@ -111,7 +111,7 @@ fn value(name: &str) -> Value {
         "topic" | "key" | "body" => "text".into(),
         "endpoint" | "bucket" | "country" | "access_key" | "secret_key" => "text".into(),
         "id" | "node" | "from" | "to" | "region" | "name" | "reason" | "identity" | "stream"
-        | "track" | "session" | "net" | "event" | "store" | "deck" | "page" => "absent".into(),
+        | "net" | "event" | "store" => "absent".into(),
         _ => panic!("{name} is required, and has no value yet"),
     }
 }

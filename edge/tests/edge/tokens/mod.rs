@@ -12,7 +12,10 @@ use self::{
     routes::{Kind, Route},
     school::{School, State},
 };
-use super::client::{get_once_there, publish};
+use super::{
+    backbone::PATIENCE,
+    client::{get, get_once_there, publish},
+};
 
 /// The status with the error's slug, and a part of its message. `None`: the request passes.
 fn refusal(kind: Kind, state: State) -> Option<(&'static str, &'static str)> {
@@ -103,6 +106,25 @@ async fn nothing_is_forwarded_to_the_controller_before_the_bans_have_arrived() {
     school.edge.controller.withhold_rooms();
     let routes = routes::all().filter(|route| route.success == "forwarded");
     assert_refused(&school, routes, ("503 unavailable", "cannot check")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_for_the_state_of_its_room_is_checked_against_it() {
+    let mut limits = Limits::default();
+    limits.streams.room_wait = PATIENCE;
+    let school = School::start(limits).await;
+    school.edge.controller.withhold_rooms();
+    let token = State::Banned.token();
+    let ask = async |path| get(&school.edge, &format!("{path}?token={token}")).await;
+    let waiting = join_all(["/rooms/math", "/hls/math/teacher/index.m3u8"].map(&ask));
+    let (answers, _) = tokio::join!(biased; waiting, async {
+        // A probe is answered when the check has stopped waiting.
+        assert_eq!(ask("/playback/math/teacher").await.status, 200);
+        school.moderate().await
+    });
+    for answer in answers {
+        assert_eq!(answer.json()["error"], "banned");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
