@@ -16,6 +16,7 @@ use std::{
 };
 
 use bytes::Bytes;
+pub use longspan_access::auth::TooMany;
 use longspan_access::{
     Verifier,
     auth::{Auth, Denied},
@@ -49,7 +50,6 @@ use crate::{
     sessions::Sessions,
     steering::{self, Steering},
 };
-pub use longspan_access::auth::TooMany;
 
 /// A stream that the controllers omit stays available while its frames arrive, with pauses up to this long. Video that
 /// stands still is repeated more often.
