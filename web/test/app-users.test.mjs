@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { AppUsers } = await load("classroom/app-users.ts");
+const { AppUsers, candidates } = await load("classroom/app-users.ts");
+const { AppMutes } = await load("classroom/app-mutes.ts");
 
 test("members are looked up until all edges have answered, and again when they return", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
@@ -11,15 +12,35 @@ test("members are looked up until all edges have answered, and again when they r
   const asked = [];
   const admin = { participants: async (after) => answers[asked.push(after) - 1] ?? assert.fail("no controller") };
   let members = ["anna", "ben", "guest"];
-  const users = new AppUsers(() => users.update(admin, members));
-  const pass = (ms) => { t.mock.timers.tick(ms); users.update(admin, members); return new Promise(setImmediate); };
+  const users = new AppUsers(() => users.update(admin, new Map(members.map((it) => [it, ""]))));
+  const pass = (ms) => { t.mock.timers.tick(ms); users.update(admin, new Map(members.map((it) => [it, ""]))); return new Promise(setImmediate); };
 
   for (const ms of [0, 1_000, 1_999]) await pass(ms);
   assert.equal(asked.length, 1);
   for (const ms of [1, 4_000, 60_000]) await pass(ms);
   assert.deepEqual(asked, ["", "", "", "anna"]);
-  assert.deepEqual([members.filter((it) => users.has(it)), users.nameOf("ben")], [["ben"], "BEN"]);
+  assert.deepEqual([users.all, users.nameOf("ben")], [["ben"], "BEN"]);
 
   for (members of [[], ["ben"], ["ben"]]) await pass(1_000);
-  assert.deepEqual([asked.length, users.has("ben")], [5, false]);
+  assert.deepEqual([asked.length, users.all], [5, []]);
+});
+
+test("in a counted room only the speakers are looked up", () => {
+  const streams = new Map(["li", "~e5~90~b4", "x~t2"].map((it) => [it, "1"]));
+  assert.deepEqual([...candidates(new Map(), { isWhole: false, members: ["ben"] }, streams, "li").keys()], ["吴", "x~t2"]);
+});
+
+test("who begins to speak after Mute all is muted, also after a failure, until the stage says otherwise", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const [state, streams, sent] = [new Map([["room/mute", { body: { all: true } }]]), new Map(), []];
+  const moderation = { allowAudio: async (_member, audio) => sent.push(audio) > 1 };
+  const mutes = new AppMutes({ state, streams, moderation, appUsers: { all: ["anna"] }, publish: ({ key, body }) => state.set(key, { body }) });
+  const pass = async (ms) => { t.mock.timers.tick(ms); mutes.update(); await new Promise(setImmediate); return sent; };
+
+  assert.deepEqual(await pass(0), []);
+  streams.set("anna", "1");
+  for (const ms of [0, 4_999]) assert.deepEqual(await pass(ms), [false]);
+  for (const ms of [1, 60_000]) assert.deepEqual(await pass(ms), [false, false]);
+  state.get("stage/anna").body.audio = true;
+  assert.deepEqual(await pass(0), [false, false, true]);
 });

@@ -1,6 +1,7 @@
 // Which members use an application with LiveKit's SDK, and their names. They write nothing into the room's state, so a teacher asks for both.
 
-import type { Participant, RoomAdmin } from "../../client/src/index";
+import * as schema from "../../client/src/classroom";
+import type { Client, Participant, Presence, RoomAdmin } from "../../client/src/index";
 import { after } from "../../client/src/timers";
 
 /** The time before a request, in which a member's own page usually gives the name. It doubles after each failure. */
@@ -8,23 +9,26 @@ const DELAY_MS = 1_000;
 const MAX_DELAY_MS = 30_000;
 
 export class AppUsers {
-  /** Null: a guest, or somebody who has just left. */
-  private readonly known = new Map<string, Participant | null>();
-  private wanted = new Set<string>();
+  /** With the clue at the time of the request. A guest, or somebody who has left, is no participant. */
+  private readonly known = new Map<string, { clue: string | undefined; participant?: Participant }>();
+  private wanted: ReadonlyMap<string, string> = new Map();
   private isAsking = false;
   private delay = DELAY_MS;
 
   /** `changed` is called after each request, and leads to another `update`. */
   constructor(private readonly changed: () => void) {}
 
-  has(member: string): boolean { return this.known.get(member)?.protocols.includes("livekit") ?? false; }
-  nameOf(member: string): string | undefined { return this.known.get(member)?.name; }
+  get all(): string[] { return [...this.known.keys()].filter((member) => this.uses(member, "livekit")); }
+  lacksPage(member: string): boolean { return this.uses(member, "livekit") && !this.uses(member, "ws"); }
+  nameOf(member: string): string | undefined { return this.known.get(member)?.participant?.name; }
+  private uses(member: string, protocol: string): boolean { return this.known.get(member)?.participant?.protocols.includes(protocol) ?? false; }
+  private outdated(): [string, string][] { return [...this.wanted].filter(([member, clue]) => this.known.get(member)?.clue !== clue); }
 
-  /** Looks up the new ones among `members`, and forgets all others. */
-  update(admin: RoomAdmin, members: readonly string[]): void {
-    this.wanted = new Set(members);
-    for (const member of this.known.keys()) if (!this.wanted.has(member)) this.known.delete(member);
-    if (this.isAsking || this.known.size === this.wanted.size) return;
+  /** Looks up those of the `candidates` whose clue is new, and forgets everybody else. */
+  update(admin: RoomAdmin, wanted: ReadonlyMap<string, string>): void {
+    this.wanted = wanted;
+    for (const member of this.known.keys()) if (!wanted.has(member)) this.known.delete(member);
+    if (this.isAsking || this.outdated().length === 0) return;
     this.isAsking = true;
     after(this.delay, async () => {
       const isComplete = await this.ask(admin).catch(() => false);
@@ -36,15 +40,38 @@ export class AppUsers {
 
   /** Returns whether all edges have answered. */
   private async ask(admin: RoomAdmin): Promise<boolean> {
-    const missing = new Set([...this.wanted].filter((member) => !this.known.has(member)));
+    const missing = new Map(this.outdated());
     let isComplete = true;
     for (let from: string | null = ""; from !== null && missing.size > 0;) {
       const page = await admin.participants(from);
-      for (const it of page.participants) if (missing.delete(it.identity)) this.known.set(it.identity, it);
+      for (const participant of page.participants) {
+        const clue = missing.get(participant.identity);
+        if (missing.delete(participant.identity)) this.known.set(participant.identity, { clue, participant });
+      }
       isComplete &&= page.unreached.length === 0;
       from = page.next;
     }
-    if (isComplete) for (const member of missing) this.known.set(member, null);
+    if (isComplete) for (const [member, clue] of missing) this.known.set(member, { clue });
     return isComplete;
+  }
+}
+
+/**
+ * Who may use an application: members whose page has given no name, and all who speak, also if they are hidden or only counted.
+ * Each has a clue, which changes when it may have connected in another way.
+ */
+export function candidates(state: Client["state"], present: Presence, streams: ReadonlyMap<string, string>, me: string): Map<string, string> {
+  const listed = present.isWhole ? present.members : [];
+  const isNameless = (member: string) => schema.nameOf(state, member) === null;
+  const all = [...listed.filter(isNameless), ...schema.stageOf(state).map(({ member }) => member), ...[...streams.keys()].map(ownerOf)];
+  return new Map(all.filter((it) => it !== me).map((it) => [it, `${listed.includes(it)} ${isNameless(it)} ${streams.has(schema.streamOf(it))}`]));
+}
+
+/** The inverse of `streamOf`. */
+function ownerOf(stream: string): string {
+  try {
+    return decodeURIComponent(stream.replace(/~/g, "%"));
+  } catch {
+    return stream;
   }
 }

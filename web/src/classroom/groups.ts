@@ -40,7 +40,7 @@ export class Groups {
     const { room, names, roster } = this.lesson;
     const count = Number(this.count.value);
     const rooms = Array.from({ length: count }, (_, i) => ({ room: `${room}-${i + 1}`, title: t("group", i + 1) }));
-    const members = [...roster.keys()].filter((member) => !names.includes(member) && !this.lesson.appUsers.has(member));
+    const members = [...roster.keys()].filter((member) => !names.includes(member) && !this.lesson.appUsers.lacksPage(member));
     // Seats first: without one, a member may enter any group.
     await Promise.all(members.map((member, i) => this.lesson.publish(schema.seat(member, { room: `${room}-${i % count + 1}` }))));
     await this.lesson.moderation.openGroups(members);

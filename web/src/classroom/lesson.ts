@@ -9,7 +9,8 @@ import { byId, element } from "../shared/dom";
 import { holdsFocus } from "../shared/focus";
 import { Tabs } from "../shared/tabs";
 import { userToken } from "./api";
-import { AppUsers } from "./app-users";
+import { AppMutes } from "./app-mutes";
+import { AppUsers, candidates } from "./app-users";
 import { Board } from "./board";
 import { type Group, groupsFor } from "./breakout";
 import { Captions } from "./captions";
@@ -49,6 +50,7 @@ export class Lesson implements LessonContext {
   /** Why the recording that the page was opened for cannot be played. */
   failure: string | null = null;
   readonly appUsers = new AppUsers(() => this.update());
+  private readonly appMutes = new AppMutes(this);
   readonly moderation = new Moderation(this, (text) => this.alert(text));
   private client: Client | null = null;
   private livePresent = NOBODY;
@@ -256,16 +258,13 @@ export class Lesson implements LessonContext {
       const isListed = this.livePresent.isWhole && this.livePresent.members.includes(this.me);
       if (this.me && (isListed || this.liveState.has(`stage/${this.me}`))) this.introduce();
       if (this.log && this.isTeacher) this.moderation.update();
-      if (this.moderation.admin && this.livePresent.isWhole) this.appUsers.update(this.moderation.admin, this.livePresent.members.filter((it) => this.mayUseApp(it)));
+      if (this.log && this.isTeacher && this.moderation.admin && !this.replay) {
+        this.appUsers.update(this.moderation.admin, candidates(this.state, this.present, this.streams, this.me));
+        this.appMutes.update();
+      }
       this.changed();
       this.draw();
     });
-  }
-
-  /** This page gives its member's name, and publishes only on stage. */
-  private mayUseApp(member: string): boolean {
-    const isUninvited = this.streams.has(schema.streamOf(member)) && !this.liveState.has(`stage/${member}`);
-    return member !== this.me && (isUninvited || this.appUsers.has(member) || schema.nameOf(this.liveState, member) === null);
   }
 
   /** Draws everything again, at most once a frame. */

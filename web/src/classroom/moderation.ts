@@ -29,11 +29,11 @@ export class Moderation {
     private readonly report: (text: string) => void,
   ) {}
 
-  /** Like all methods, it resolves also after a failure: a student's own token may allow publishing. */
-  callOnStage(member: string): Promise<void> { return this.permitOnStage(member, SPEAKER); }
-  takeOffStage(member: string): Promise<void> { return this.permitOnStage(member, LISTENER); }
-  allowAudio(member: string, audio: boolean): Promise<void> { return this.permitOnStage(member, { audio }); }
-  allowMessages(member: string, messages: boolean): Promise<void> { return this.permit(member, { messages }); }
+  /** Like all methods, it resolves also after a failure, to false: a student's own token may allow publishing. */
+  callOnStage(member: string): Promise<boolean> { return this.permitOnStage(member, SPEAKER); }
+  takeOffStage(member: string): Promise<boolean> { return this.permitOnStage(member, LISTENER); }
+  allowAudio(member: string, audio: boolean): Promise<boolean> { return this.permitOnStage(member, { audio }); }
+  allowMessages(member: string, messages: boolean): Promise<boolean> { return this.permit(member, { messages }); }
 
   /** Undoes what another teacher has forbidden this one. */
   restoreSelf(): void { this.admin?.permit(this.lesson.me, { reset: true }).catch(() => { /* publishing reports its own errors */ }); }
@@ -75,16 +75,16 @@ export class Moderation {
     this.wereGroupsOpen = areOpen;
   }
 
-  private async permitOnStage(member: string, permissions: Permissions): Promise<void> {
-    if (member !== this.lesson.me && !this.inGroups.has(member)) await this.permit(member, permissions);
+  private async permitOnStage(member: string, permissions: Permissions): Promise<boolean> {
+    return member !== this.lesson.me && !this.inGroups.has(member) && this.permit(member, permissions);
   }
 
-  private async permit(member: string, permissions: Permissions): Promise<void> {
+  private async permit(member: string, permissions: Permissions): Promise<boolean> {
     const lane = [...member].reduce((sum, it) => sum + it.charCodeAt(0), 0) % LANES;
     const send = () => this.request(t("failed.permit", this.lesson.nameOf(member)), (admin) => admin.permit(member, permissions), ["unsupported"]);
     const sent = Promise.resolve(this.lanes.get(lane)).then(send);
     this.lanes.set(lane, sent);
-    await sent;
+    return sent;
   }
 
   /** Returns whether it succeeded. `ignored`: the codes of errors that are not shown. */

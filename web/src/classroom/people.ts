@@ -5,6 +5,7 @@ import { byId, type Child, element, h, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { updateKeyed } from "../shared/keyed";
 import { userToken } from "./api";
+import { isUninvited } from "./app-mutes";
 import { offer } from "./choice-dialog";
 import { clock } from "./clock";
 import { badge, deviceProblems, fallbackReason, type LessonContext } from "./context";
@@ -71,13 +72,14 @@ export class People {
       this.row(member, hand.name, [invite("main"), this.button("lower", "lowerTheirs")], h("time", {}, clock(this.lesson.now - since))))));
     list("stage", "nobodyOnStage", stage.map(({ member, stage: { name } }) => this.speaker(member, name)));
     const listed = new Set([...hands, ...stage].map(({ member }) => member));
-    const others = [...this.lesson.roster].filter(([member]) => !listed.has(member)).map(([member, status]) => ({ member, status, name: this.nameOf(member) }));
+    const unlisted = this.lesson.appUsers.all.filter((member) => isUninvited(this.lesson, member)).map((member) => [member, {}] as const);
+    const others = [...new Map<string, schema.Status>([...unlisted, ...this.lesson.roster])].filter(([member]) => !listed.has(member)).map(([member, status]) => ({ member, status, name: this.nameOf(member) }));
     this.search.hidden = others.length < MIN_SEARCHED && this.search.value === "" && this.search !== document.activeElement;
     const wanted = this.search.value.trim().toLowerCase();
     const found = others.filter(({ name }) => name.toLowerCase().includes(wanted)).sort((a, b) => a.name.localeCompare(b.name));
     const more = wanted ? found.length - MAX_LISTED : this.lesson.present.isWhole ? others.length - MAX_LISTED : this.lesson.present.count - others.length;
     list("members", "nobodyElse", [
-      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, [member !== me && !group && !status.group && invite(), this.isUninvited(member) && this.button("mute", "mute")])),
+      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, [member !== me && !group && !status.group && invite(), isUninvited(this.lesson, member) && this.button("mute", "mute")])),
       ...(more > 0 ? [h("li", { class: "none" }, t("more", more))] : []),
     ]);
   }
@@ -93,7 +95,7 @@ export class People {
     const label = t(isSilent ? "isMuted" : media.speaking ? "isSpeaking" : "mic");
     const buttons = [this.button("remove", "offStage"), isMuted ? this.button("unmute", "unmute") : member !== this.lesson.me && this.button("mute", "mute")];
     return this.row(member, name, buttons,
-      generation === undefined ? h("span", { class: "dim" }, t(roster.has(member) ? "notYet" : "absent"))
+      generation === undefined && !(isMuted && roster.has(member)) ? h("span", { class: "dim" }, t(roster.has(member) ? "notYet" : "absent"))
         : h("span", { class: isSilent ? "audio is-off" : media.speaking ? "audio speaking" : "audio", role: "img", "aria-label": label, title: label }, icon("mic")),
       problems.length > 0 && h("p", { class: "problem" }, problems.join(" ")));
   }
@@ -108,12 +110,6 @@ export class People {
 
   private button(action: Action, text: Key, attributes = {}): Child {
     return this.lesson.isTeacher && h("button", { type: "button", "data-action": action, ...attributes }, t(text));
-  }
-
-  /** An application publishes without waiting for an invitation. */
-  private isUninvited(member: string): boolean {
-    const { appUsers, state, streams, me } = this.lesson;
-    return member !== me && appUsers.has(member) && streams.has(schema.streamOf(member)) && !state.has(`stage/${member}`);
   }
 
   private nameOf(member: string, given?: unknown): string { return this.lesson.nameOf(member, given); }
@@ -157,7 +153,6 @@ export class People {
   private setAllMuted(isMuted: boolean): void {
     const { state, me } = this.lesson;
     void this.lesson.publish(schema.mute(isMuted ? { all: true, except: [me] } : null));
-    for (const member of this.lesson.roster.keys()) if (isMuted && this.isUninvited(member)) void this.allowAudio(member, false);
     for (const { member, stage } of schema.stageOf(state)) {
       const isTeacher = member === me || state.get(`stage/${member}`)?.from === member;
       if (!isTeacher && stage.audio === isMuted) void this.allowAudio(member, !isMuted);
@@ -168,7 +163,7 @@ export class People {
     const permitted = this.lesson.moderation.allowAudio(member, audio);
     if (audio) await permitted;
     // The stage records who is muted.
-    const message = this.isUninvited(member) ? schema.stage(member, { audio, video: true }) : schema.allowAudio(this.lesson.state, member, audio);
+    const message = isUninvited(this.lesson, member) ? schema.stage(member, { audio, video: true }) : schema.allowAudio(this.lesson.state, member, audio);
     if (message) void this.lesson.publish(message);
   }
 }

@@ -63,10 +63,10 @@ export function tilesOf({ streams, notForWebrtc, onlyForWebrtc, group, stage, pr
   }
   if (shown !== undefined) tiles.push({ stream: shown, member: null, name: nameOf(shown), isScreen: false, isLive: true, isMine: false });
   const limit = MAX_TILES + Math.min(tiles.length, MAX_TILES);
-  for (const { member, stage: { name } } of stage) {
+  for (const { member, stage: { name, audio } } of stage) {
     const isLive = streams.includes(streamIn(member, group));
-    // Who was called and has left takes no place.
-    if (isLive || isHere(member)) tiles.push({ stream: streamIn(member, group), member, name: name ?? nameOf(member), isScreen: false, isLive, isMine: me.includes(member) });
+    // Who was called and has left, or is muted and sends nothing, takes no place.
+    if (isLive || (isHere(member) && (audio !== false || me.includes(member)))) tiles.push({ stream: streamIn(member, group), member, name: name ?? nameOf(member), isScreen: false, isLive, isMine: me.includes(member) });
   }
   // Who is called hears the question in time, before the camera is on.
   const best = isPublishing || group > 0 || stage.some(({ member }) => me.includes(member)) ? "webrtc" : audience;
