@@ -37,7 +37,7 @@ impl Impairments {
 
 /// A token bucket that drops what exceeds its rate, without a queue.
 #[derive(Debug, Clone)]
-pub struct Policer {
+pub(crate) struct Policer {
     bytes_per_s: f64,
     burst: f64,
     tokens: f64,

@@ -9,6 +9,7 @@
 //!   plan that fails.
 //! * [`failover`]: measures single faults; [`stability`]: counts changes of paths while nothing fails;
 //!   [`diagnosis`]: checks that `room why` names a fault; [`degraded`]: counts late frames on links that are degraded.
+//! * [`quic::Pair`]: two hosts on one link, for tests of congestion control.
 //! * [`storm`]: thousands of nodes reconnect to a new leader that is short of CPU time.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session_driver`,
@@ -57,7 +58,6 @@ mod world;
 
 pub use clients::FRAME_EVERY;
 pub use consumer::Consumer;
-pub use impairment::Policer;
 pub use layout::{Layout, Link, Placed};
 pub use op::{Action, Op};
 pub use plan::{Plan, Size, Traffic};

@@ -25,9 +25,7 @@ impl World {
     pub(crate) fn inherit(&mut self, id: u32, side: usize) -> Option<()> {
         let (now, conn) = (self.now, self.conns[id as usize].as_deref_mut()?);
         let legacy = self.links[conn.link].legacy[side];
-        let end = &mut conn.quic.as_mut()?[side];
-        let sender_now = end.flow.time(end.instant(now));
-        (end.flow).with(|sender| end.direction.inherit(legacy, sender, sender_now));
+        conn.quic.as_mut()?[side].inherit(now, legacy);
         Some(())
     }
 
@@ -43,17 +41,11 @@ impl World {
         let conn = self.conns[id as usize].as_deref_mut()?;
         let far = self.layout.name(conn.halves[1 - side].node);
         let (half, end) = (&mut conn.halves[side], &conn.quic.as_ref()?[side]);
-        let (node, stats) = (&self.nodes[half.node], end.connection.stats());
+        let node = &self.nodes[half.node];
         let measured = Measured {
-            rtt: stats.path.rtt,
-            packets: stats.path.sent_packets,
-            lost: stats.path.lost_packets,
-            bytes: stats.udp_tx.bytes.saturating_sub(end.padding),
             probe_loss: half.monitor.as_ref()?.outgoing_loss(),
-            limit_bps: end.direction.limit,
-            random_loss: end.direction.estimate.loss_for_fec(),
-            is_saturated: end.direction.is_saturated(),
             second_path: SecondPath::find(&node.table, far).map(|(path, _)| path),
+            ..end.measured()
         };
         half.repair.measure(node.clock.local_time(now), measured);
         self.wake_quic(id, side);
@@ -72,7 +64,7 @@ impl World {
                 links.push(Link {
                     key: peer.0,
                     demand: state.core.as_ref()?.demand(*peer),
-                    passage: quic[usize::from(side)].flow.with(Sender::take_passage),
+                    passage: quic[usize::from(side)].flow().with(Sender::take_passage),
                 });
                 ends.push((id, usize::from(side)));
             }
@@ -88,10 +80,8 @@ impl World {
         let conn = self.conns[id as usize].as_deref_mut()?;
         let (half, end) = (&conn.halves[side], &mut conn.quic.as_mut()?[side]);
         let (monitor, node, peer) = (half.monitor.as_ref()?, half.node, half.peer);
-        let sender_now = end.flow.time(end.instant(now));
-        let direction = &mut end.direction;
         if let Some(cpu) = &self.nodes[node].cpu {
-            direction.timer_was_late(now, cpu.backlog(now));
+            end.direction.timer_was_late(now, cpu.backlog(now));
         }
         let link = Probed {
             life: monitor.life(),
@@ -100,10 +90,8 @@ impl World {
             is_paced: false,
             share: end.share,
         };
-        (end.flow).with(|sender| direction.steer(now, &link, sender, sender_now));
         let state = &self.nodes[node];
-        let observed = Observed {
-            estimate: direction.estimate,
+        let mut observed = Observed {
             probes: monitor.outgoing_counts(),
             reordered: half.repair.reordered(),
             bound: end.share.map(|share| share.room),
@@ -113,16 +101,13 @@ impl World {
         };
         let Verdict {
             status,
-            proof,
             loss,
             drops_large_packets,
             is_load_due,
-        } = direction.judge(now, &observed);
-        if let Some(proof) = proof {
-            (end.flow).with(|sender| sender.prove(sender_now, proof.rate, proof.duration));
-        }
+            ..
+        } = end.judge(now, &link, &mut observed);
         end.sent_loss = Some(loss);
-        let is_reported = direction.report(now, status);
+        let is_reported = end.direction.report(now, status);
         let stats = end.connection.stats();
         let bytes = [
             stats.udp_rx.bytes,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use longspan_lab::wan::Verdict;
-use longspan_proto::{time::Time, wire::datagram::Datagram};
+use longspan_proto::time::Time;
 use longspan_relay::repair::Repair;
 
 use crate::{
@@ -97,12 +97,7 @@ impl World {
             let Some((end, repair)) = self.quic(id, side) else {
                 return;
             };
-            while end.has_room_for_datagram()
-                && let Some(datagram) = repair.poll_datagram(clock.local_time(now))
-            {
-                end.send_datagram(datagram.encode());
-                copies.extend(repair.poll_copy());
-            }
+            copies.extend(end.send_datagrams(clock.local_time(now), repair));
             let before = packets.len();
             has_sent = end.hand_over();
             let repair_due = repair.poll_timeout().map(|due| clock.global_time(due));
@@ -161,10 +156,7 @@ impl World {
             self.take(id, side, lane, item);
         }
         for datagram in datagrams {
-            if let Some(datagram) = Datagram::decode(datagram).expect("the peer keeps the protocol")
-            {
-                self.datagram_arrives(id, from, datagram);
-            }
+            self.datagram_arrives(id, from, datagram);
         }
         self.wake_quic(id, side);
     }

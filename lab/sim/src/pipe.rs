@@ -37,21 +37,29 @@ const OVERTAKEN: u32 = 3;
 /// The retransmission timeout is doubled at most this often.
 const MOST_DOUBLINGS: u32 = 6;
 
+/// A stream of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Lane {
+    /// The stream of control messages.
     Control,
+    /// The stream of one group.
     Group(StreamKey),
 }
 
+/// What a stream carries.
 #[derive(Debug)]
 pub enum Item {
+    /// A control message.
     Control(Message),
     /// With the priority of its first frame.
     Open(GroupHeader, Priority),
+    /// The next frame of the group.
     Frame(Frame, Stamp),
+    /// The group is complete.
     Finish,
     /// The stream ends, and its group goes on in fragments.
     Continued,
+    /// The group is abandoned.
     Reset,
 }
 

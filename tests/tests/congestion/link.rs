@@ -1,10 +1,7 @@
 //! Lessons over one link as a node sends them: the forwarding core, FEC, congestion control and the link's state over the
-//! QUIC library. It models `relay/src/quic`'s `write` and `datagrams`, and `relay/src/probe/outgoing.rs`.
+//! simulator's QUIC.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes};
 use longspan_lab::wan::Profile;
@@ -12,24 +9,22 @@ use longspan_proto::{
     ids::{self, Generation, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
     time::Time,
     wire::{
-        Flags, Frame, GroupHeader, LinkStatus, Message, Priority, Role, Start, Subscribe,
-        datagram::Datagram,
+        Flags, Frame, GroupHeader, LinkStatus, Message, Priority, Role, Stamp, Start, Subscribe,
     },
 };
 use longspan_relay::{
     congestion::{
-        direction::{Direction, Probed, Verdict},
+        direction::Probed,
         health::{Counts, Observed},
     },
-    forward::{self, Forwarder, Input, PeerKey, StreamKey, Transmit},
+    forward::{self, Forwarder, Input, PeerKey, Transmit},
     quic::{limits, transport::Controller},
-    repair::{self, Event, Measured, Repair, Taken, policy::Mode},
+    repair::{self, Event, Repair, Taken, policy::Mode},
 };
-use longspan_sim::quic::flow_of;
+use longspan_sim::quic::{Arrival, Item, Lane, Pair};
 use longspan_topology::link::LinkState;
-use quinn_proto::{Connection, StreamId, VarInt};
 
-use super::net::{self, Net};
+use super::pair;
 
 const TICK: Duration = Duration::from_millis(2);
 const PEER: PeerKey = PeerKey(1);
@@ -42,17 +37,16 @@ const AUDIO: usize = 170;
 const HEADER: usize = 10;
 
 pub struct Link {
-    pub net: Net,
+    pub net: Pair,
     core: Forwarder,
     /// The sender's and the receiver's.
     pub repair: [Repair; 2],
-    direction: Direction,
     pub status: LinkStatus,
     /// When each lesson begins, and its next video and audio frame.
     lessons: Vec<(Time, [u64; 2])>,
-    streams: BTreeMap<StreamKey, Outgoing>,
+    /// For each stream at the receiver, the header that one would have which began at its next frame.
+    streams: BTreeMap<Lane, GroupHeader>,
     pub frames: Vec<Published>,
-    arrivals: usize,
     ticks: u64,
 }
 
@@ -61,19 +55,6 @@ pub struct Published {
     pub priority: Priority,
     pub bytes: usize,
     pub arrived: Option<Time>,
-}
-
-struct Outgoing {
-    id: StreamId,
-    is_video: bool,
-    /// The header that a stream would have which began at the next frame.
-    rest: GroupHeader,
-    bytes: u64,
-    /// Those that QUIC has not accepted.
-    waiting: usize,
-    /// Where each frame ends, and its number; `None`: the group continues in fragments.
-    ends: VecDeque<(u64, Option<usize>)>,
-    is_complete: bool,
 }
 
 fn node(name: &str) -> NodeId {
@@ -94,8 +75,7 @@ fn track(lesson: usize, kind: usize) -> TrackId {
 
 impl Link {
     pub fn new(rtt: Duration, profile: &Profile, uses_fec: bool, seed: u64) -> Link {
-        let mut net = Net::new(Controller::Ours, rtt / 2, profile, seed);
-        net.connect();
+        let net = pair(Controller::Ours, rtt / 2, profile, seed);
         let mut core = Forwarder::new(forward::Config::new(node("sender"), Role::Relay));
         let input = Input::PeerUp {
             peer: PEER,
@@ -113,12 +93,10 @@ impl Link {
             net,
             core,
             repair: [config; 2].map(Repair::new),
-            direction: Direction::default(),
             status: LinkStatus::default(),
             lessons: Vec::new(),
             streams: BTreeMap::new(),
             frames: Vec::new(),
-            arrivals: 0,
             ticks: 0,
         }
     }
@@ -177,21 +155,16 @@ impl Link {
                 self.measure();
             }
             self.publish();
-            self.take();
-            self.write();
-            self.net.run(self.net.now + TICK);
-            self.receive();
+            self.send();
+            let arrivals = self.net.run(TICK);
+            self.receive(arrivals);
         }
     }
 
     fn measure(&mut self) {
-        let (now, stats, (flow, flow_now)) = (
-            self.net.now,
-            self.net.connection(0).stats(),
-            self.net.flow(0),
-        );
+        let now = self.net.now;
         // A probe with each measurement, lost as often as any packet.
-        let (counts, packets) = (self.net.counts(), (self.ticks / 50) as f64);
+        let (counts, packets) = (self.net.counts[0], (self.ticks / 50) as f64);
         let lost = packets * counts.lost as f64 / counts.packets as f64;
         let link = Probed {
             share: None,
@@ -200,10 +173,7 @@ impl Link {
             bound: limits::LINK_CAPACITY,
             is_paced: false,
         };
-        flow.with(|sender| self.direction.steer(now, &link, sender, flow_now));
-        let estimate = self.direction.estimate;
-        let observed = Observed {
-            estimate,
+        let mut observed = Observed {
             probes: Counts {
                 packets,
                 lost,
@@ -213,26 +183,13 @@ impl Link {
             demand: self.core.demand(PEER),
             ..Observed::default()
         };
-        let Verdict { status, proof, .. } = self.direction.judge(now, &observed);
-        if let Some(proof) = proof {
-            flow.with(|sender| sender.prove(flow_now, proof.rate, proof.duration));
-        }
-        self.status = status;
-        let measured = Measured {
-            rtt: stats.path.rtt,
-            packets: stats.path.sent_packets,
-            lost: stats.path.lost_packets,
-            bytes: stats.udp_tx.bytes.saturating_sub(self.net.padding()),
-            limit_bps: self.direction.limit,
-            random_loss: estimate.loss_for_fec(),
-            ..Measured::default()
-        };
-        self.repair[0].measure(now, measured);
+        self.status = self.net.sender().judge(now, &link, &mut observed).status;
+        self.repair[0].measure(now, self.net.sender().measured());
         if self.ticks.is_multiple_of(500) {
             let input = Input::Load {
                 peer: PEER,
                 sent_bps: observed.demand,
-                capacity_bps: status.limit,
+                capacity_bps: self.status.limit,
             };
             self.core.handle(now, input);
             self.core.handle_timeout(now);
@@ -282,136 +239,62 @@ impl Link {
         }
     }
 
-    /// The congestion window, and the bytes of video that may wait beyond it.
-    fn window(&mut self) -> (u64, u64) {
-        let (flow, _) = self.net.flow(0);
-        flow.with(|sender| {
-            (
-                sender.window(),
-                sender.video_ahead().unwrap_or(limits::UNSENT),
-            )
-        })
-    }
-
-    fn take(&mut self) {
-        let (now, (_, ahead)) = (self.net.now, self.window());
-        loop {
-            let in_streams: usize = self.streams.values().map(|it| it.waiting).sum();
-            let next = match in_streams.max(self.repair[0].waiting()) < ahead as usize {
-                true => self.core.poll_transmit(now, PEER),
-                false => self.core.poll_urgent(now, PEER),
-            };
-            let Some(transmit) = next else { break };
-            match (self.repair[0].take(now, &transmit), transmit) {
-                (Taken::Yes, _) => {}
-                (Taken::FromStream(stream), _) => self.add(stream, 1, None),
+    fn send(&mut self) {
+        let (now, sender) = (self.net.now, self.net.sender());
+        while let Some(transmit) = match sender.room(self.repair[0].waiting()) {
+            [true, _] => self.core.poll_transmit(now, PEER),
+            [false, true] => self.core.poll_urgent(now, PEER),
+            [false, false] => None,
+        } {
+            let (stream, bytes, item) = match (self.repair[0].take(now, &transmit), transmit) {
+                (Taken::Yes, _) => continue,
+                (Taken::FromStream(stream), _) => (stream, 0, Item::Continued),
                 (
-                    Taken::No,
+                    _,
                     Transmit::Open {
                         stream,
                         header,
                         class,
                         ..
                     },
-                ) => {
-                    let is_video = class >= Priority::VideoKey;
-                    let outgoing = Outgoing {
-                        id: net::open(self.net.connection(0), i32::from(!is_video)),
-                        is_video,
-                        rest: header,
-                        bytes: 0,
-                        waiting: 0,
-                        ends: VecDeque::new(),
-                        is_complete: false,
-                    };
-                    self.streams.insert(stream, outgoing);
+                ) => (stream, HEADER, Item::Open(header, class)),
+                (_, Transmit::Frame { stream, frame, .. }) => {
+                    let bytes = HEADER + frame.payload.len();
+                    (stream, bytes, Item::Frame(frame, Stamp::new(now, 0)))
                 }
-                (Taken::No, Transmit::Frame { stream, frame, .. }) => {
-                    self.add(stream, HEADER + frame.payload.len(), Some(number(&frame)));
-                }
-                (Taken::No, Transmit::Finish { stream }) => {
-                    self.streams
-                        .entry(stream)
-                        .and_modify(|it| it.is_complete = true);
-                }
-                (Taken::No, Transmit::Reset { stream }) => {
-                    if let Some(outgoing) = self.streams.remove(&stream) {
-                        let _ = self
-                            .net
-                            .connection(0)
-                            .send_stream(outgoing.id)
-                            .reset(VarInt::from_u32(1));
-                    }
-                }
-            }
+                (_, Transmit::Finish { stream }) => (stream, 0, Item::Finish),
+                (_, Transmit::Reset { stream }) => (stream, 0, Item::Reset),
+            };
+            sender.add(Lane::Group(stream), bytes, item);
         }
         while self.core.poll_output().is_some() {}
-    }
-
-    fn add(&mut self, stream: StreamKey, bytes: usize, frame: Option<usize>) {
-        let outgoing = self.streams.get_mut(&stream).expect("it is open");
-        outgoing.bytes += bytes as u64;
-        outgoing.waiting += bytes;
-        outgoing.ends.push_back((outgoing.bytes, frame));
-        outgoing.rest.first_frame += u64::from(frame.is_some());
-        outgoing.is_complete = frame.is_none();
-    }
-
-    fn write(&mut self) {
-        static ZEROS: [u8; KEY] = [0; KEY];
-        let (now, (window, ahead)) = (self.net.now, self.window());
-        let connection = self.net.connection(0);
-        for (is_video, window) in [(false, limits::SEND_WINDOW), (true, window + ahead)] {
-            connection.set_send_window(window);
-            for outgoing in self
-                .streams
-                .values_mut()
-                .filter(|it| it.is_video == is_video)
-            {
-                while outgoing.waiting > 0
-                    && let Ok(written) = connection
-                        .send_stream(outgoing.id)
-                        .write(&ZEROS[..outgoing.waiting.min(KEY)])
-                {
-                    outgoing.waiting -= written;
-                }
-            }
+        sender.hand_over();
+        for (end, repair) in self.net.ends[0].iter_mut().zip(&mut self.repair) {
+            end.send_datagrams(now, repair);
         }
-        send_datagrams(now, &mut self.repair[0], connection);
-        self.net.flush_client();
-        if let Some(connection) = self.net.receiver() {
-            send_datagrams(now, &mut self.repair[1], connection);
-        }
-        self.net.flush_server();
     }
 
-    fn receive(&mut self) {
+    fn receive(&mut self, arrivals: Vec<Arrival>) {
         let now = self.net.now;
-        for arrival in &self.net.arrivals[self.arrivals..] {
-            let Some((key, outgoing)) = self
-                .streams
-                .iter_mut()
-                .find(|(_, it)| it.id == arrival.stream)
-            else {
-                continue;
-            };
-            while let Some((_, frame)) =
-                outgoing.ends.pop_front_if(|(end, _)| *end <= arrival.bytes)
-            {
-                match frame {
-                    Some(frame) => self.frames[frame].arrived = Some(arrival.at),
-                    None => self.repair[1]
-                        .continue_stream(now, *key, &outgoing.rest)
-                        .expect("once"),
+        for arrival in arrivals {
+            let repair = &mut self.repair[arrival.side];
+            for (lane, item) in arrival.items {
+                match (lane, item) {
+                    (_, Item::Open(header, _)) => drop(self.streams.insert(lane, header)),
+                    (_, Item::Frame(frame, _)) => {
+                        self.streams.get_mut(&lane).expect("it is open").first_frame += 1;
+                        self.frames[number(&frame)].arrived = Some(arrival.at);
+                    }
+                    (Lane::Group(stream), Item::Continued) => {
+                        let rest = &self.streams[&lane];
+                        repair.continue_stream(now, stream, rest).expect("once");
+                    }
+                    _ => {}
                 }
             }
-        }
-        self.arrivals = self.net.arrivals.len();
-        self.streams
-            .retain(|_, it| !it.is_complete || !it.ends.is_empty());
-        receive_datagrams(now, &mut self.repair[0], self.net.connection(0));
-        if let Some(connection) = self.net.receiver() {
-            receive_datagrams(now, &mut self.repair[1], connection);
+            for datagram in arrival.datagrams {
+                repair.receive(now, datagram).expect("a valid datagram");
+            }
         }
         self.repair[1].take_fragments();
         for event in self.repair[1].take_events() {
@@ -424,27 +307,4 @@ impl Link {
 
 fn number(frame: &Frame) -> usize {
     (&frame.payload[..]).get_u32() as usize
-}
-
-fn send_datagrams(now: Time, repair: &mut Repair, connection: &mut Connection) {
-    let flow = flow_of(connection).expect("the controller is ours");
-    while let space @ 2_000.. = connection.datagrams().send_buffer_space()
-        && flow.takes_datagram(space)
-        && let Some(datagram) = repair.poll_datagram(now)
-    {
-        connection
-            .datagrams()
-            .send(datagram.encode(), false)
-            .expect("room");
-    }
-}
-
-fn receive_datagrams(now: Time, repair: &mut Repair, connection: &mut Connection) {
-    while let Some(bytes) = connection.datagrams().recv() {
-        if let Some(datagram) = Datagram::decode(bytes).expect("a datagram") {
-            repair
-                .receive(now, datagram)
-                .expect("both keep the protocol");
-        }
-    }
 }

@@ -1,28 +1,32 @@
-//! What is sent: lessons, or as much as goes.
+//! Loads that only congestion control limits: lessons, or as much as the link carries.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
 };
 
-use longspan_proto::time::Time;
-use quinn_proto::{Connection, StreamId, WriteError};
+use bytes::Bytes;
+use longspan_proto::{
+    time::Time,
+    wire::{Flags, Frame, Priority, Stamp},
+};
+use longspan_relay::{forward::StreamKey, quic::limits::SEND_WINDOW};
+use longspan_sim::quic::{Arrival, End, Item, Lane, Pair};
 
-use super::net::{self, Net};
-
-/// How often the application looks.
+/// How often the application writes.
 const TICK: Duration = Duration::from_millis(1);
 
 /// 2.5 Mbit/s each: 30 frames/s with a key frame of 80 KB every 2 s, and 48 audio frames/s.
+#[derive(Default)]
 pub struct Lessons {
-    connection: usize,
-    lessons: Vec<Lesson>,
-    /// By stream: where each frame ends, when it was sent, what it is.
-    owed: BTreeMap<StreamId, Vec<(u64, Time, Kind)>>,
-    seen: usize,
-    /// Written and not taken by QUIC, whose send window is full.
-    waiting: VecDeque<(StreamId, usize)>,
-    pub late: BTreeMap<Kind, Vec<(Time, Duration)>>,
+    /// When each begins, and its video and audio.
+    lessons: Vec<(Time, [Track; 2])>,
+    frames: u64,
+    /// The frames that have not arrived, by number, with the time of sending.
+    owed: BTreeMap<u64, (Time, Kind)>,
+    /// Frames wait here, in the order of sending, while QUIC's send window is full.
+    waiting: VecDeque<(Lane, usize, Item)>,
+    late: BTreeMap<Kind, Vec<(Time, Duration)>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,15 +36,10 @@ pub enum Kind {
     Delta,
 }
 
-#[derive(Clone, Default)]
-struct Lesson {
-    video: Option<StreamId>,
-    audio: Option<StreamId>,
+#[derive(Default)]
+struct Track {
     frames: u64,
-    samples: u64,
-    /// Where its first group begins, so that lessons do not send their key frames together.
-    begins: Time,
-    written: BTreeMap<StreamId, u64>,
+    stream: u64,
 }
 
 const GROUP: u64 = 60;
@@ -49,128 +48,81 @@ const DELTA: usize = (625_000 - KEY - 2 * 48 * AUDIO) / 59;
 const AUDIO: usize = 300;
 
 impl Lessons {
-    pub fn new(net: &mut Net, count: u64) -> Lessons {
-        let mut lessons = Lessons {
-            connection: net.connect(),
-            lessons: Vec::new(),
-            owed: BTreeMap::new(),
-            seen: 0,
-            waiting: VecDeque::new(),
-            late: BTreeMap::new(),
-        };
-        lessons.begin(net.now, count);
+    pub fn new(count: u64) -> Lessons {
+        let mut lessons = Lessons::default();
+        lessons.begin(Time::ZERO, count);
         lessons
     }
 
-    /// So many more begin within two seconds from then on.
+    /// So many more begin within two seconds from then on, so that they do not send their key frames together.
     pub fn begin(&mut self, now: Time, count: u64) {
         // The golden ratio spreads any number of them over a group.
-        let after = |i: u64| (2e6 * (i as f64 * 0.618_034).fract()) as u64;
-        self.lessons.extend((0..count).map(|i| Lesson {
-            begins: now + Duration::from_micros(after(i)),
-            ..Lesson::default()
-        }));
+        let after = |i: u64| Duration::from_micros((2e6 * (i as f64 * 0.618_034).fract()) as u64);
+        self.lessons
+            .extend((0..count).map(|i| (now + after(i), Default::default())));
     }
 
     /// Sends for `time`.
-    pub fn run(&mut self, net: &mut Net, time: Duration) {
+    pub fn run(&mut self, net: &mut Pair, time: Duration) {
         let until = net.now + time;
         while net.now < until {
-            self.send(net);
-            self.write(net);
-            net.flush_client();
-            let next = net.now + TICK;
-            net.run(next);
-            self.take(net);
+            self.send(net.now);
+            self.tick(net);
         }
     }
 
     /// Waits for what is still under way; false: not all came within `bound`.
-    pub fn finish(&mut self, net: &mut Net, bound: Duration) -> bool {
+    pub fn finish(&mut self, net: &mut Pair, bound: Duration) -> bool {
         let until = net.now + bound;
-        while self.owed.values().any(|frames| !frames.is_empty()) {
-            if net.now >= until {
-                return false;
-            }
-            self.write(net);
-            net.flush_client();
-            let next = net.now + TICK;
-            net.run(next);
-            self.take(net);
+        while !self.owed.is_empty() && net.now < until {
+            self.tick(net);
         }
-        true
+        self.owed.is_empty()
     }
 
-    fn send(&mut self, net: &mut Net) {
-        let now = net.now;
-        for lesson in &mut self.lessons {
-            let lived = now.saturating_since(lesson.begins).as_micros() as u64;
-            if now < lesson.begins {
-                continue;
-            }
-            while lesson.frames * 1_000_000 / 30 <= lived {
-                let first = lesson.frames % GROUP == 0;
-                let connection = net.connection(self.connection);
-                if first {
-                    lesson.video = Some(net::open(connection, 0));
+    fn send(&mut self, now: Time) {
+        for (begins, [video, audio]) in &mut self.lessons {
+            for (track, is_video, per_second, per_group) in
+                [(video, true, 30, GROUP), (audio, false, 48, 48)]
+            {
+                if *begins + Duration::from_micros(track.frames * 1_000_000 / per_second) > now {
+                    continue;
                 }
-                let (kind, size) = if first {
-                    (Kind::Key, KEY)
-                } else {
-                    (Kind::Delta, DELTA)
+                let is_first = track.frames % per_group == 0;
+                if is_first {
+                    track.stream = self.frames;
+                }
+                // All video streams share the connection equally.
+                let (kind, priority, bytes) = match (is_video, is_first) {
+                    (true, true) => (Kind::Key, Priority::VideoDelta, KEY),
+                    (true, false) => (Kind::Delta, Priority::VideoDelta, DELTA),
+                    (false, _) => (Kind::Audio, Priority::Realtime, AUDIO),
                 };
-                let id = lesson.video.expect("opened");
-                lesson.frames += 1;
-                let end = lesson.write(id, size);
-                self.waiting.push_back((id, size));
-                self.owed.entry(id).or_default().push((end, now, kind));
-            }
-            while lesson.samples * 1_000_000 / 48 <= lived {
-                let connection = net.connection(self.connection);
-                if lesson.samples % 48 == 0 {
-                    lesson.audio = Some(net::open(connection, 1));
-                }
-                let id = lesson.audio.expect("opened");
-                lesson.samples += 1;
-                let end = lesson.write(id, AUDIO);
-                self.waiting.push_back((id, AUDIO));
-                self.owed
-                    .entry(id)
-                    .or_default()
-                    .push((end, now, Kind::Audio));
+                self.waiting
+                    .push_back((lane(track.stream), bytes, frame(self.frames, priority)));
+                self.owed.insert(self.frames, (now, kind));
+                track.frames += 1;
+                self.frames += 1;
             }
         }
     }
 
-    /// Hands over what QUIC accepts.
-    fn write(&mut self, net: &mut Net) {
-        static ZEROS: [u8; KEY] = [0; KEY];
-        let connection = net.connection(self.connection);
-        while let Some((id, size)) = self.waiting.front_mut() {
-            match connection.send_stream(*id).write(&ZEROS[..*size]) {
-                Ok(written) if written == *size => drop(self.waiting.pop_front()),
-                Ok(written) => *size -= written,
-                Err(WriteError::Blocked) => return,
-                Err(error) => panic!("{error}"),
-            }
+    fn tick(&mut self, net: &mut Pair) {
+        let sender = net.sender();
+        write(sender);
+        while sender.waiting() == 0
+            && let Some((lane, bytes, frame)) = self.waiting.pop_front()
+        {
+            sender.add(lane, bytes, frame);
+            write(sender);
         }
-    }
-
-    fn take(&mut self, net: &mut Net) {
-        for arrival in &net.arrivals[self.seen..] {
-            let Some(frames) = self.owed.get_mut(&arrival.stream) else {
-                continue;
-            };
-            let whole = frames
-                .iter()
-                .take_while(|(end, ..)| *end <= arrival.bytes)
-                .count();
-            for (_, sent, kind) in frames.drain(..whole) {
+        for arrival in net.run(TICK) {
+            for number in frames(&arrival) {
+                let (sent, kind) = self.owed.remove(&number).expect("it arrives once");
                 let late = arrival.at.saturating_since(sent);
                 self.late.entry(kind).or_default().push((sent, late));
             }
         }
-        self.seen = net.arrivals.len();
     }
 
     /// The share of frames sent in `from..until` that took longer than `bound`.
@@ -190,90 +142,71 @@ impl Lessons {
     }
 }
 
-impl Lesson {
-    /// Where it ends in its stream.
-    fn write(&mut self, id: StreamId, size: usize) -> u64 {
-        let end = self.written.entry(id).or_default();
-        *end += size as u64;
-        *end
-    }
-}
-
-/// As much as goes, on a connection each.
+/// As much as the link carries, on each of its connections.
+#[derive(Default)]
 pub struct Bulk {
-    /// Connections, the stream that is being written and what it may still take.
-    flows: Vec<(usize, StreamId, usize)>,
-    /// Bytes delivered of each stream.
-    have: BTreeMap<(usize, StreamId), u64>,
-    seen: usize,
+    streams: u64,
 }
 
 /// Bytes of each of its streams: as a group's, well below what one stream may have under way.
 const GROUP_BYTES: usize = 256 << 10;
+/// Delivery is counted in frames of this size.
+const FRAME_BYTES: usize = 2 << 10;
 
 impl Bulk {
-    pub fn new() -> Bulk {
-        Bulk {
-            flows: Vec::new(),
-            have: BTreeMap::new(),
-            seen: 0,
-        }
-    }
-
-    pub fn add(&mut self, net: &mut Net) {
-        let number = net.connect();
-        let id = net::open(net.connection(number), 0);
-        self.flows.push((number, id, GROUP_BYTES));
-    }
-
-    /// Sends for `time`; what each flow delivered meanwhile, in Mbit/s.
-    pub fn run(&mut self, net: &mut Net, time: Duration) -> Vec<f64> {
-        let began = net.now;
-        let before = self.delivered(net);
-        let until = began + time;
+    /// Sends for `time`; what each connection delivered meanwhile, in Mbit/s.
+    pub fn run(&mut self, net: &mut Pair, time: Duration) -> Vec<f64> {
+        let (until, mut rates) = (net.now + time, vec![0.0; net.ends.len()]);
         while net.now < until {
-            for (number, id, left) in &mut self.flows {
-                fill(net.connection(*number), id, left);
+            for [sender, _] in &mut net.ends {
+                self.fill(sender);
             }
-            net.flush_client();
-            let next = net.now + TICK;
-            net.run(next);
+            for arrival in net.run(TICK) {
+                let bits = frames(&arrival).count() * FRAME_BYTES * 8;
+                rates[arrival.connection] += bits as f64 / 1e6 / time.as_secs_f64();
+            }
         }
-        let after = self.delivered(net);
-        let rate = |(after, before): (&u64, &u64)| {
-            (after - before) as f64 * 8.0 / 1e6 / time.as_secs_f64()
-        };
-        after.iter().zip(&before).map(rate).collect()
+        rates
     }
 
-    /// Bytes of each flow until now.
-    fn delivered(&mut self, net: &Net) -> Vec<u64> {
-        for arrival in &net.arrivals[self.seen..] {
-            let stream = (arrival.connection, arrival.stream);
-            self.have.insert(stream, arrival.bytes);
-        }
-        self.seen = net.arrivals.len();
-        let mut sums = vec![0; self.flows.len()];
-        for ((number, _), bytes) in &self.have {
-            if let Some(flow) = self.flows.iter().position(|flow| flow.0 == *number) {
-                sums[flow] += bytes;
+    fn fill(&mut self, sender: &mut End) {
+        write(sender);
+        while sender.waiting() == 0 {
+            self.streams += 1;
+            let lane = lane(self.streams);
+            for _ in 0..GROUP_BYTES / FRAME_BYTES {
+                sender.add(lane, FRAME_BYTES, frame(0, Priority::VideoDelta));
             }
+            sender.add(lane, 0, Item::Finish);
+            write(sender);
         }
-        sums
     }
 }
 
-fn fill(connection: &mut Connection, id: &mut StreamId, left: &mut usize) {
-    static ZEROS: [u8; GROUP_BYTES] = [0; GROUP_BYTES];
-    loop {
-        match connection.send_stream(*id).write(&ZEROS[..*left]) {
-            Ok(written) => *left -= written,
-            Err(WriteError::Blocked) => return,
-            Err(error) => panic!("{error}"),
-        }
-        if *left == 0 {
-            let _ = connection.send_stream(*id).finish();
-            (*id, *left) = (net::open(connection, 0), GROUP_BYTES);
-        }
-    }
+pub fn lane(stream: u64) -> Lane {
+    Lane::Group(StreamKey(stream))
+}
+
+/// A frame whose timestamp is its number.
+pub fn frame(number: u64, priority: Priority) -> Item {
+    let frame = Frame {
+        timestamp: number,
+        flags: Flags::default(),
+        priority,
+        payload: Bytes::new(),
+    };
+    Item::Frame(frame, Stamp::new(Time::ZERO, 0))
+}
+
+/// The numbers of the frames that have arrived.
+fn frames(arrival: &Arrival) -> impl Iterator<Item = u64> {
+    arrival.items.iter().filter_map(|(_, item)| match item {
+        Item::Frame(frame, _) => Some(frame.timestamp),
+        _ => None,
+    })
+}
+
+/// Unlike a node, holds nothing back that QUIC accepts.
+pub fn write(sender: &mut End) {
+    sender.write([SEND_WINDOW; 2]);
 }

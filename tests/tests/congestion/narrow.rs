@@ -53,7 +53,12 @@ struct Figures {
 }
 
 fn measure(link: &mut Link, time: Duration) -> Figures {
-    let counters = |link: &Link| [link.net.counts().bytes, link.repair[0].stats().repair_bytes];
+    let counters = |link: &Link| {
+        [
+            link.net.counts[0].bytes,
+            link.repair[0].stats().repair_bytes,
+        ]
+    };
     let (begin, before) = (link.net.now, counters(link));
     link.run(time);
     let (end, after) = (link.net.now, counters(link));
@@ -134,9 +139,9 @@ fn random_loss_on_a_narrow_link_gets_fec_within_the_capacity() {
     for seed in seeds() {
         for lessons in [3, 15] {
             let mut link = warmed_up(RTT, &narrow(20, 100, 0.1), lessons, true, seed);
-            let before = link.net.counts();
+            let before = link.net.counts[0];
             let figures = measure(&mut link, secs(6));
-            let dropped = link.net.counts().since(before).dropped_share();
+            let dropped = link.net.counts[0].since(before).dropped_share();
             println!(
                 "lossy {lessons} lessons, seed {seed}: {figures:.3?}, {dropped:.3} dropped, {:?}",
                 link.status

@@ -12,14 +12,21 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use longspan_proto::{
     time::Time,
-    wire::{MAX_FRAME, Priority},
+    wire::{
+        MAX_FRAME, Priority,
+        datagram::{Datagram, Symbol},
+    },
 };
 use longspan_relay::{
-    congestion::{direction::Direction, uplink::Share},
+    congestion::{
+        direction::{Direction, Legacy, Probed, Verdict},
+        health::Observed,
+        uplink::Share,
+    },
     forward::urgency,
     probe::Rates,
     quic::{limits, transport::Flow},
-    repair::Loss,
+    repair::{Loss, Measured, Repair},
 };
 use quinn_proto::{
     Connection, ConnectionHandle, DatagramEvent, Dir, Endpoint, Event, ReadError, StreamEvent,
@@ -35,14 +42,17 @@ const KEPT: i32 = -1;
 /// Room for any datagram.
 const DATAGRAM: usize = 1_500;
 
-pub(crate) struct End {
+/// One end of a connection.
+pub struct End {
     /// The instant of [`Time::ZERO`].
     epoch: Instant,
     endpoint: Endpoint,
     handle: ConnectionHandle,
+    /// The library's state.
     pub connection: Connection,
     peer: SocketAddr,
-    pub flow: Arc<Flow>,
+    /// `None` with one of the library's controllers.
+    flow: Option<Arc<Flow>>,
     /// Streams that are not complete, or have bytes that QUIC has not accepted.
     sending: BTreeMap<Lane, Sending>,
     /// The total of these bytes.
@@ -50,17 +60,17 @@ pub(crate) struct End {
     /// What the peer has not read.
     unread: BTreeMap<StreamId, Unread>,
     /// Bytes of padding so far.
-    pub padding: u64,
+    pub(crate) padding: u64,
     /// When it works next.
-    pub due: Option<Time>,
+    pub(crate) due: Option<Time>,
     /// What it knows of the direction away from it, and when that is updated next.
-    pub direction: Direction,
-    pub next_update: Time,
-    pub sent_loss: Option<Loss>,
-    pub share: Option<Share>,
+    pub(crate) direction: Direction,
+    pub(crate) next_update: Time,
+    pub(crate) sent_loss: Option<Loss>,
+    pub(crate) share: Option<Share>,
     /// Of the bytes received and sent.
-    pub rates: Rates<2>,
-    pub received_bps: u64,
+    pub(crate) rates: Rates<2>,
+    pub(crate) received_bps: u64,
 }
 
 struct Sending {
@@ -89,7 +99,7 @@ impl End {
             epoch,
             endpoint,
             handle,
-            flow: flow_of(&connection).expect("the controller is ours"),
+            flow: flow_of(&connection),
             connection,
             peer,
             sending: BTreeMap::new(),
@@ -106,19 +116,65 @@ impl End {
         }
     }
 
-    pub fn instant(&self, now: Time) -> Instant {
+    fn instant(&self, now: Time) -> Instant {
         self.epoch + now.saturating_since(Time::ZERO)
+    }
+
+    /// Its congestion control. Panics if that is one of the library's controllers.
+    pub fn flow(&self) -> Arc<Flow> {
+        self.flow.clone().expect("the controller is ours")
+    }
+
+    /// Takes over what the connection before it had learnt.
+    pub(crate) fn inherit(&mut self, now: Time, legacy: Legacy) {
+        let flow = self.flow();
+        let sender_now = flow.time(self.instant(now));
+        flow.with(|sender| self.direction.inherit(legacy, sender, sender_now));
+    }
+
+    /// Steers congestion control, and judges the direction away from it. It sets the estimate of `observed` itself.
+    pub fn judge(&mut self, now: Time, link: &Probed, observed: &mut Observed) -> Verdict {
+        let flow = self.flow();
+        let sender_now = flow.time(self.instant(now));
+        flow.with(|sender| self.direction.steer(now, link, sender, sender_now));
+        observed.estimate = self.direction.estimate;
+        let verdict = self.direction.judge(now, observed);
+        if let Some(proof) = &verdict.proof {
+            flow.with(|sender| sender.prove(sender_now, proof.rate, proof.duration));
+        }
+        verdict
+    }
+
+    /// What FEC learns from the connection, without what probes and routes add.
+    pub fn measured(&self) -> Measured {
+        let stats = self.connection.stats();
+        Measured {
+            rtt: stats.path.rtt,
+            packets: stats.path.sent_packets,
+            lost: stats.path.lost_packets,
+            bytes: stats.udp_tx.bytes.saturating_sub(self.padding),
+            limit_bps: self.direction.limit,
+            random_loss: self.direction.estimate.loss_for_fec(),
+            is_saturated: self.direction.is_saturated(),
+            ..Measured::default()
+        }
+    }
+
+    /// The bytes of items that QUIC has not accepted yet.
+    pub fn waiting(&self) -> usize {
+        self.waiting
     }
 
     /// Whether the core is asked for anything, and whether for audio and messages. So many bytes wait for FEC.
     pub fn room(&self, in_fragments: usize) -> [bool; 2] {
-        let limits = match self.flow.paced() {
+        let limits = match self.flow().paced() {
             None => [limits::IN_HAND; 2],
             Some((_, ahead)) => [ahead as usize, MAX_FRAME + 2 * limits::IN_HAND],
         };
         limits.map(|limit| self.waiting.max(in_fragments) < limit)
     }
 
+    /// Queues an item of this size on the stream of its lane.
     pub fn add(&mut self, lane: Lane, bytes: usize, item: Item) {
         if let Item::Reset = item {
             if let Some(sending) = self.sending.remove(&lane) {
@@ -160,16 +216,21 @@ impl End {
         unread.items.push_back((bytes, item));
     }
 
-    /// Writes to the streams in order of urgency. Returns whether QUIC has accepted anything.
+    /// Writes to the streams as far as a node would. Returns whether QUIC has accepted anything.
     pub fn hand_over(&mut self) -> bool {
-        let before = self.waiting;
-        if before == 0 {
+        if self.waiting == 0 {
             return false;
         }
-        let windows = match self.flow.paced() {
+        let windows = match self.flow().paced() {
             Some((window, ahead)) => [limits::SEND_WINDOW, window + ahead],
-            None => [self.flow.with(|sender| sender.window()) + limits::UNSENT; 2],
+            None => [self.flow().with(|sender| sender.window()) + limits::UNSENT; 2],
         };
+        self.write(windows)
+    }
+
+    /// Writes to the streams in order of urgency, with a send window for all but video, and one for video.
+    pub fn write(&mut self, windows: [u64; 2]) -> bool {
+        let before = self.waiting;
         let first_video = urgency(Priority::VideoKey, u64::MAX);
         let unwritten = self.sending.values_mut();
         let mut unwritten = Vec::from_iter(unwritten.filter(|sending| !sending.waiting.is_empty()));
@@ -199,22 +260,26 @@ impl End {
         self.waiting < before
     }
 
-    pub fn has_room_for_datagram(&mut self) -> bool {
-        let space = self.connection.datagrams().send_buffer_space();
-        space >= DATAGRAM && self.flow.takes_datagram(space)
+    /// Sends as many of FEC's datagrams as QUIC has room for. Returns their copies for a second path.
+    pub fn send_datagrams(&mut self, now: Time, repair: &mut Repair) -> Vec<Symbol> {
+        let mut copies = Vec::new();
+        while let space @ DATAGRAM.. = self.connection.datagrams().send_buffer_space()
+            && self.flow().takes_datagram(space)
+            && let Some(datagram) = repair.poll_datagram(now)
+        {
+            let sent = self.connection.datagrams().send(datagram.encode(), false);
+            sent.expect("there is room");
+            copies.extend(repair.poll_copy());
+        }
+        copies
     }
 
-    pub fn send_datagram(&mut self, datagram: Bytes) {
-        let sent = self.connection.datagrams().send(datagram, false);
-        sent.expect("there is room");
-    }
-
-    pub fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
         self.connection.handle_timeout(self.instant(now));
     }
 
     /// Adds the packets that leave now. Returns when it is due again.
-    pub fn transmit(&mut self, now: Time, packets: &mut Vec<BytesMut>) -> Option<Time> {
+    pub(crate) fn transmit(&mut self, now: Time, packets: &mut Vec<BytesMut>) -> Option<Time> {
         while let Some(event) = self.connection.poll_endpoint_events() {
             if let Some(event) = self.endpoint.handle_event(self.handle, event) {
                 self.connection.handle_event(event);
@@ -227,12 +292,12 @@ impl End {
     }
 
     /// Returns the items of `sender` that the packet completes, and its datagrams.
-    pub fn receive(
+    pub(crate) fn receive(
         &mut self,
         now: Time,
         packet: BytesMut,
         sender: &mut End,
-    ) -> (Vec<(Lane, Item)>, Vec<Bytes>) {
+    ) -> (Vec<(Lane, Item)>, Vec<Datagram>) {
         let now = self.instant(now);
         let event = (self.endpoint).handle(now, self.peer, None, None, packet, &mut Vec::new());
         if let Some(DatagramEvent::ConnectionEvent(_, event)) = event {
@@ -252,7 +317,8 @@ impl End {
             self.read(id, &mut sender.unread, &mut items);
         }
         let datagrams = std::iter::from_fn(|| self.connection.datagrams().recv());
-        (items, datagrams.collect())
+        let decode = |bytes| Datagram::decode(bytes).expect("the peer keeps the protocol");
+        (items, datagrams.filter_map(decode).collect())
     }
 
     fn read(

@@ -1,6 +1,7 @@
 //! Connections of the QUIC library in virtual time, with the transport and the congestion control that nodes use.
 
 mod end;
+mod pair;
 
 use std::{
     collections::VecDeque,
@@ -21,14 +22,16 @@ use quinn_proto::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-pub(crate) use end::End;
+pub use crate::pipe::{Item, Lane};
+pub use end::End;
+pub use pair::{Arrival, Counts, Pair};
 
 /// The address of the end that dials.
-pub const CLIENT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+const CLIENT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 /// The address of the other one.
-pub const SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
+const SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
 /// Bytes of the IPv4 and UDP headers.
-pub const IP_AND_UDP: usize = 28;
+pub(crate) const IP_AND_UDP: usize = 28;
 /// Packets that QUIC sends together.
 const SEGMENTS: usize = 10;
 /// Streams that a peer may have open. Nodes allow more, which only takes longer to allocate.
@@ -67,7 +70,7 @@ impl Quic {
     }
 
     /// The configuration of a client that has no session to resume.
-    pub fn client(&self) -> ClientConfig {
+    fn client(&self) -> ClientConfig {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(self.certificate.clone()).expect("a certificate");
         let mut client = ClientConfig::with_root_certificates(Arc::new(roots)).expect("a provider");
@@ -76,7 +79,7 @@ impl Quic {
     }
 
     /// The endpoints of a client and a server.
-    pub fn endpoints(&self, seed: u64) -> [Endpoint; 2] {
+    fn endpoints(&self, seed: u64) -> [Endpoint; 2] {
         let server = ServerConfig::with_single_cert(vec![self.certificate.clone()], key());
         let mut server = server.expect("the key is that of the certificate");
         server.transport_config(self.transport.clone());
@@ -143,12 +146,12 @@ fn key() -> PrivateKeyDer<'static> {
 }
 
 /// The congestion control of a connection, unless it has one of the library's controllers.
-pub fn flow_of(connection: &Connection) -> Option<Arc<Flow>> {
+fn flow_of(connection: &Connection) -> Option<Arc<Flow>> {
     Flow::of(connection.congestion_state().clone_box())
 }
 
 /// Adds the packets that leave now, and counts the bytes of padding. Returns when the connection is due again.
-pub fn transmit(
+fn transmit(
     connection: &mut Connection,
     now: Instant,
     packets: &mut Vec<BytesMut>,
