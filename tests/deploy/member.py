@@ -37,9 +37,9 @@ class Refused(Exception):
 class Socket:
     """A WebSocket (RFC 6455) with text frames."""
 
-    def __init__(self, edge, path):
+    def __init__(self, edge, path, timeout=SILENCE_S):
         host, port = edge.split(":")
-        self.stream = socket.create_connection((host, int(port)), timeout=SILENCE_S)
+        self.stream = socket.create_connection((host, int(port)), timeout=timeout)
         self.data = b""
         key = base64.b64encode(os.urandom(16)).decode()
         self.stream.sendall(
@@ -255,7 +255,8 @@ def host(url):
     return urllib.parse.urlsplit(url).netloc
 
 
-_, log, name, token, others, *edges = sys.argv
-member = Member(log, name, token, others.split(","), edges)
-signal.signal(signal.SIGTERM, member.end)
-sys.exit(member.run())
+if __name__ == "__main__":
+    _, log, name, token, others, *edges = sys.argv
+    member = Member(log, name, token, others.split(","), edges)
+    signal.signal(signal.SIGTERM, member.end)
+    sys.exit(member.run())

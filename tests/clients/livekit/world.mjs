@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
-import { createHmac } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { connect, createServer as createTcpServer } from "node:net";
@@ -10,6 +9,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { Backbone, within } from "../../../web/client/test/backbone.mjs";
 import { Page } from "../../../web/client/test/chromium.mjs";
+import { sign } from "../../../web/client/test/tokens.mjs";
 import { build } from "../../../web/node_modules/esbuild/lib/main.js";
 
 const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
@@ -57,10 +57,9 @@ export class World {
   url(region) { return this.backbone.edge(region).http.replace("http", "ws"); }
 
   token(room, sub, video = {}, claims = {}, key = this.key) {
-    const [part, now] = [(it) => Buffer.from(json(it)).toString("base64url"), Date.now() / 1_000];
+    const now = Date.now() / 1_000;
     const all = { iss: key.id, sub, name: sub.toUpperCase(), iat: now, exp: Math.floor(now) + 3_600, video: { room, roomJoin: true, ...video }, ...claims };
-    const text = `${part({ alg: "HS256", typ: "JWT" })}.${part(all)}`;
-    return `${text}.${createHmac("sha256", key.secret).update(text).digest("base64url")}`;
+    return sign(all, key.secret);
   }
 
   /** A Python client, which expressions know as `name`. It leaves with `t`. */

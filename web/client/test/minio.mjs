@@ -3,16 +3,13 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdir, readdir, writeFile } from "node:fs/promises";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { within } from "./backbone.mjs";
+import { freePort } from "./ports.mjs";
 
 /** Its files are in the backbone's directory. `objects` lists the bucket. */
 export async function useMinio(backbone, country, undo) {
-  const probe = createServer().listen(0, "127.0.0.1");
-  await once(probe, "listening");
-  const address = `127.0.0.1:${probe.address().port}`;
-  await new Promise((resolve) => probe.close(resolve));
+  const address = `127.0.0.1:${await freePort()}`;
   const [folder, secret] = [join(backbone.data, "minio"), "a-secret-for-tests"];
   await mkdir(folder);
   const env = { MINIO_ROOT_USER: "longspan", MINIO_ROOT_PASSWORD: secret, MINIO_UPDATE: "off", MINIO_BROWSER: "off", MINIO_CALLHOME_ENABLE: "off", HOME: folder, PATH: process.env.PATH };

@@ -3,14 +3,13 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { copyFile, readFile, writeFile } from "node:fs/promises";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Backbone, within } from "../../backbone.mjs";
 import { Page } from "../../chromium.mjs";
+import { freePort } from "../../ports.mjs";
 import { tokenOf } from "../../tokens.mjs";
 
 const path = (name) => fileURLToPath(new URL(`../../../../../${name}`, import.meta.url));
@@ -33,10 +32,7 @@ const RECORD = `Object.assign(window, { shown: [], players: new Set(), files: []
   }), 50)`;
 
 async function startNginx(directory, edge) {
-  const probe = createServer().listen(0, "127.0.0.1");
-  await once(probe, "listening");
-  const address = `127.0.0.1:${probe.address().port}`;
-  await once(probe.close(), "close");
+  const address = `127.0.0.1:${await freePort()}`;
   const [, site] = /```nginx\n([^`]*)```/.exec(await readFile(path("docs/operator/cdn.md"), "utf8"));
   await writeFile(join(directory, "site.conf"), site
     .replace(/edge-\d\.example\.org:8080/g, new URL(edge).host).replace("listen 80", `listen ${address}`).replace("/var/cache/longspan", "cache"));

@@ -3,25 +3,17 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { createSocket } from "node:dgram";
-import { once } from "node:events";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Backbone, within } from "../../backbone.mjs";
 import { openMediaPage, plays } from "../../media-page.mjs";
+import { freePort } from "../../ports.mjs";
 
 const COTURN = process.env.LONGSPAN_TEST_COTURN ?? execFileSync(fileURLToPath(new URL("../../../../../dev/coturn", import.meta.url)), { encoding: "utf8" }).trim();
 const SECRET = "shared with coturn";
-
-async function freePort(socket) {
-  await once(socket, "listening");
-  const { port } = socket.address();
-  await once(socket.close(), "close");
-  return port;
-}
 
 /** It listens on loopback, and relays only to it. */
 async function startCoturn(t, directory) {
@@ -49,7 +41,7 @@ test("an edge with TURN", async (t) => {
   t.after(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }));
   const [cert, key] = [join(directory, "cert.pem"), join(directory, "key.pem")];
   execFileSync("openssl", ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=edge", "-addext", "subjectAltName=IP:127.0.0.1", "-out", cert, "-keyout", key], { stdio: "ignore" });
-  const https = `127.0.0.1:${await freePort(createServer().listen(0, "127.0.0.1"))}`;
+  const https = `127.0.0.1:${await freePort()}`;
   const coturn = await startCoturn(t, directory);
   Object.assign(process.env, {
     LONGSPAN_HTTP_TLS_LISTEN: https, LONGSPAN_HTTP_PUBLIC_URL: `https://${https}`, LONGSPAN_PUBLIC_TLS_CERT: cert, LONGSPAN_PUBLIC_TLS_KEY: key,
