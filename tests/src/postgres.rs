@@ -8,10 +8,12 @@ use std::{
     },
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    time::Duration,
 };
 
-use crate::{eventually, free_address};
+use crate::{
+    eventually, free_address,
+    process::{run, stdout_of},
+};
 
 /// PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65_534;
@@ -62,16 +64,7 @@ impl Postgres {
         };
         let options =
             "-D data -U longspan -A scram-sha-256 --pwfile password -E UTF8 --locale C --no-sync";
-        let created = postgres
-            .command("initdb")
-            .args(options.split(' '))
-            .output()
-            .unwrap();
-        assert!(
-            created.status.success(),
-            "{}",
-            String::from_utf8_lossy(&created.stderr)
-        );
+        stdout_of(postgres.command("initdb").args(options.split(' ')));
         postgres.restart().await;
         postgres
     }
@@ -91,15 +84,9 @@ impl Postgres {
     }
 
     fn try_query(&self, sql: &str) -> Result<String, String> {
-        let output = self
-            .command("psql")
-            .args(["-AtXc", sql, &self.url()])
-            .output()
-            .unwrap();
-        let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
-        match output.status.success() {
-            true => Ok(text(&output.stdout)),
-            false => Err(text(&output.stderr)),
+        match run(self.command("psql").args(["-AtXc", sql, &self.url()])) {
+            (0, rows, _) => Ok(rows.trim().to_owned()),
+            (_, _, errors) => Err(errors),
         }
     }
 
@@ -128,7 +115,7 @@ impl Postgres {
         }
         self.server = Some(command.stdout(Stdio::null()).spawn().unwrap());
         let answers = async || self.try_query("SELECT 1").is_ok();
-        eventually("PostgreSQL answers", Duration::from_secs(60), answers).await;
+        eventually("PostgreSQL answers", answers).await;
     }
 
     fn command(&self, program: &str) -> Command {

@@ -4,27 +4,15 @@ pub mod help;
 mod responses;
 mod tenants;
 
-use std::{
-    fs,
-    net::TcpListener,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{fs, net::TcpListener, path::Path, process::Command};
 
+use longspan_tests::process::{self, stdout_of};
 use serde_json::Value;
 
 use crate::kit::command::longspan;
 
 fn run(args: &[&str]) -> (i32, String, String) {
-    told(longspan(args).output().expect("longspan runs"))
-}
-
-fn told(output: Output) -> (i32, String, String) {
-    (
-        output.status.code().unwrap_or(-1),
-        String::from_utf8_lossy(&output.stdout).into_owned(),
-        String::from_utf8_lossy(&output.stderr).into_owned(),
-    )
+    process::run(&mut longspan(args))
 }
 
 /// Runs it, expects the exit code and one line on stderr that holds all of `words`.
@@ -163,11 +151,8 @@ fn a_configuration_is_checked_by_name() {
         2,
         &["CA certificate", "ca.pem"],
     );
-    let shown = longspan(&["config", "show", path, "--set", "node.city=HK"])
-        .env("LONGSPAN_LOG_LEVEL", "debug")
-        .output();
-    let (code, out, errors) = told(shown.expect("longspan runs"));
-    assert_eq!(code, 0, "{errors}");
+    let mut show = longspan(&["config", "show", path, "--set", "node.city=HK"]);
+    let out = stdout_of(show.env("LONGSPAN_LOG_LEVEL", "debug"));
     assert!(
         out.lines()
             .any(|line| line.contains("log.level") && line.contains("LONGSPAN_LOG_LEVEL"))

@@ -9,7 +9,7 @@
 //! * `reference`: the pages under docs/reference match the code that they are generated from.
 //! * `relay`: relays of one process over real sockets.
 //! * `smoke`: the main job, with real processes.
-//! * `structure`: the dependencies between crates, the purity of cores, and the tiers of tests.
+//! * `structure`: the dependencies between crates, the purity of cores, and the tiers and waits of tests.
 
 mod cli;
 mod clients;

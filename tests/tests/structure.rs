@@ -2,6 +2,7 @@
 
 mod imports;
 mod tiers;
+mod waits;
 
 use std::{
     collections::BTreeSet,
@@ -263,7 +264,7 @@ fn crates_point_only_where_the_architecture_says() {
                 "recording",
             ],
         ),
-        ("tests", vec![]),
+        ("tests", vec!["proto", "relay", "media"]),
     ];
     for Crate {
         name, dependencies, ..

@@ -14,6 +14,7 @@ use longspan_proto::{
     ids::{BootId, Generation, RoomName, Stream},
     wire::Role,
 };
+use longspan_tests::{TIMEOUT, within};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -27,15 +28,8 @@ use longspan_store::{
     Error, LeaseId, Order, Revision, Snapshot, Store, Txn, Watch, Write, embedded::Embedded,
 };
 
-/// The longest wait for something that must happen.
-const TIMEOUT: Duration = Duration::from_secs(40);
 /// Of the election. The store's leases live longer, so that a busy machine does not end them.
 const TTL: Duration = Duration::from_millis(30);
-
-async fn soon<T>(what: impl Future<Output = T>) -> T {
-    let done = tokio::time::timeout(TIMEOUT, what).await;
-    done.expect("it happens in time")
-}
 
 struct SlowStore {
     inner: Embedded,
@@ -80,7 +74,9 @@ impl SlowStore {
     async fn renewed(&self, times: u32) {
         let mut renewals = self.renewals.subscribe();
         let due = *renewals.borrow() + times;
-        soon(renewals.wait_for(|n| *n >= due)).await.unwrap();
+        within("renewals", renewals.wait_for(|n| *n >= due))
+            .await
+            .unwrap();
     }
 }
 
@@ -160,9 +156,12 @@ async fn leading(store: &Arc<SlowStore>, election_ttl: Duration) -> (Handle, Can
     let shutdown = CancellationToken::new();
     tokio::spawn(driver.run(false, shutdown.clone()));
     let mut leadership = handle.leadership.clone();
-    soon(leadership.wait_for(|s| *s == Leadership::Own))
-        .await
-        .unwrap();
+    within(
+        "a change of the leader",
+        leadership.wait_for(|s| *s == Leadership::Own),
+    )
+    .await
+    .unwrap();
     (handle, shutdown)
 }
 
@@ -217,7 +216,7 @@ async fn leads_without_losing_the_election(store: Arc<dyn Store>) {
     let running = tokio::spawn(driver.run(false, shutdown.clone()));
     let mut leadership = handle.leadership.clone();
     let leads = leadership.wait_for(|s| *s == Leadership::Own);
-    tokio::time::timeout(20 * TIMEOUT, leads)
+    tokio::time::timeout(7 * TIMEOUT, leads)
         .await
         .unwrap()
         .unwrap();
@@ -236,7 +235,7 @@ async fn leads_without_losing_the_election(store: Arc<dyn Store>) {
     let stored = store.read(&key, None).await.unwrap().entries;
     assert_eq!(stored.first().map(|entry| entry.revision), first);
     shutdown.cancel();
-    soon(running).await.unwrap();
+    within("it stops", running).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -326,7 +325,7 @@ async fn election_is_renewed_while_the_loop_computes() {
         let _ = done.send(*renewals.borrow());
     })));
     assert!(handle.messages.send(compute).await.is_ok());
-    assert!(soon(computed).await.unwrap() >= began + 5);
+    assert!(within("computed", computed).await.unwrap() >= began + 5);
     shutdown.cancel();
 }
 
@@ -368,7 +367,7 @@ async fn store_without_writes_is_retried_with_backoff() {
 
     store.full.store(true, Ordering::Relaxed);
     let _relay = join("hk-relay", Role::Relay).await;
-    let first = soon(refused.recv()).await.unwrap();
+    let first = within("a refusal", refused.recv()).await.unwrap();
     let mut last = first;
     for (stream, generation) in streams {
         // Deletions still succeed.
@@ -380,7 +379,7 @@ async fn store_without_writes_is_retried_with_backoff() {
             reply,
         });
         released.await.expect("it leads");
-        last = soon(refused.recv()).await.unwrap();
+        last = within("a refusal", refused.recv()).await.unwrap();
     }
     // Half of 100, 200, 400, 800 and 1,600 ms at least: a sleep never ends early.
     assert!(last - first >= Duration::from_millis(1_550));
@@ -392,7 +391,7 @@ async fn store_without_writes_is_retried_with_backoff() {
 }
 
 async fn wait_for_key(store: &SlowStore, prefix: &str) {
-    soon(async {
+    within("the key", async {
         while store.read(prefix, None).await.unwrap().entries.is_empty() {
             tokio::task::yield_now().await;
         }
@@ -414,5 +413,8 @@ async fn follower_checks_the_leader_again_after_a_compaction() {
         let (compares, writes) = (Vec::new(), (0..100).map(put).collect());
         store.commit(Txn { compares, writes }).await.unwrap();
     }
-    assert_eq!(soon(election::wait_for_end(&store, 0)).await, Ok(()));
+    assert_eq!(
+        within("the end", election::wait_for_end(&store, 0)).await,
+        Ok(())
+    );
 }

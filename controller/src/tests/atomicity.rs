@@ -3,13 +3,14 @@
 //! Each change of [`script`] runs once for every fault at every one of its commits, on a copy of the store. The script
 //! must cover every kind of resource that the services have, and every `POST` route.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use longspan_proto::{
     control::{Role, nodes_client::NodesClient},
     features::{RECORDING, ROOM_CONTROL},
 };
 use longspan_store::{Compare, Entry, ROOT, Txn};
+use longspan_tests::{TIMEOUT, within};
 use rcgen::KeyPair;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -19,7 +20,6 @@ use super::{
     enrolment::{DAY, World},
     faulty_store::{Fault, FaultyStore},
     node::{self, Node},
-    soon,
 };
 
 /// Kinds that only the controller itself changes, without an audit record.
@@ -456,14 +456,10 @@ async fn an_api_token_is_accepted_while_the_loop_is_busy() {
     );
     let handle = controller.handle.clone();
     tokio::spawn(async move {
-        let block = move |_: &_| {
-            blocked
-                .send(())
-                .map(|()| released.recv_timeout(Duration::from_secs(60)))
-        };
+        let block = move |_: &_| blocked.send(()).map(|()| released.recv_timeout(TIMEOUT));
         handle.inspect(block).await
     });
-    soon(is_blocked).await.unwrap();
+    within("it blocks", is_blocked).await.unwrap();
     let (status, body) = controller
         .get_as("/api/v1/api-tokens", created["token"].as_str())
         .await;

@@ -1,6 +1,7 @@
 //! Machines join by a token, and get what opens the controller to nodes.
 
 use longspan_store::Store;
+use longspan_tests::within;
 use std::{
     sync::Arc,
     time::{Duration, SystemTime},
@@ -24,7 +25,6 @@ use tonic::{
 use super::{
     Running, Tls,
     node::{self, Node},
-    soon,
 };
 use crate::tests::test_etcd;
 use crate::{Access, Config, EnrolmentConfig, EtcdConfig, StoreConfig};
@@ -82,7 +82,7 @@ impl World {
         }
         let url = self.controller.grpc.replace("http://", "https://");
         let endpoint = Channel::from_shared(url).unwrap().tls_config(tls).unwrap();
-        soon(endpoint.connect()).await.unwrap()
+        within("a connection", endpoint.connect()).await.unwrap()
     }
 
     pub async fn token(&self, body: Value) -> String {
@@ -106,7 +106,7 @@ impl World {
             features: longspan_proto::features::announced(),
         };
         let mut client = EnrolmentClient::new(self.channel(None).await);
-        soon(client.enrol(request))
+        within("an enrolment", client.enrol(request))
             .await
             .map(|reply| reply.into_inner())
     }
@@ -324,8 +324,11 @@ async fn what_does_not_open_says_why() {
 async fn only_joining_is_open_without_a_certificate() {
     let world = World::new().await;
     let mut client = NodesClient::new(world.channel(None).await);
-    let told = soon(client.ping(longspan_proto::control::PingRequest::default()))
-        .await
-        .unwrap_err();
+    let told = within(
+        "a ping",
+        client.ping(longspan_proto::control::PingRequest::default()),
+    )
+    .await
+    .unwrap_err();
     assert_eq!(told.code(), Code::Unauthenticated, "{told}");
 }

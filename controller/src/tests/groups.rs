@@ -5,6 +5,7 @@ use std::time::Duration;
 use longspan_proto::control::{
     self, GroupStatus, NodeStatus, Role, from_node::Message as FromNodeMessage,
 };
+use longspan_tests::within;
 use tonic::Code;
 
 use super::{
@@ -157,7 +158,7 @@ async fn next_controller_completes_a_replacement() {
                 tokio::task::yield_now().await;
             }
         };
-        let node = super::soon(joined).await;
+        let node = within("joined", joined).await;
         node.links(&[]).await;
         back.push(node);
     }
@@ -261,6 +262,6 @@ async fn invalid_group_messages_end_the_session() {
             }
         }
     };
-    let why = super::soon(ended).await;
+    let why = within("ended", ended).await;
     assert!(why.message().contains("1025 groups"), "{why}");
 }

@@ -3,6 +3,7 @@
 use longspan_proto::control::{
     EnrolReply, RenewRequest, Role, enrolment_client::EnrolmentClient, nodes_client::NodesClient,
 };
+use longspan_tests::within;
 use rcgen::KeyPair;
 use serde_json::{Value, json};
 use tonic::{Code, Status, transport::Identity};
@@ -10,7 +11,6 @@ use tonic::{Code, Status, transport::Identity};
 use super::{
     enrolment::{World, request},
     node::{self, Node},
-    soon,
 };
 
 struct Machine {
@@ -42,7 +42,7 @@ impl Machine {
             certificate_request: request(&self.key).into(),
             ..RenewRequest::default()
         };
-        soon(client.renew(asked)).await.map(drop)
+        within("a renewal", client.renew(asked)).await.map(drop)
     }
 }
 
@@ -59,7 +59,7 @@ impl Machine {
             expired_certificate: expired.unwrap(),
         };
         let mut client = EnrolmentClient::new(world.channel(None).await);
-        soon(client.renew(asked)).await.map(drop)
+        within("a renewal", client.renew(asked)).await.map(drop)
     }
 }
 

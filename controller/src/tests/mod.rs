@@ -24,6 +24,7 @@ mod tls;
 mod webhooks;
 
 use longspan_store::{Error, Store, etcd};
+use longspan_tests::{eventually, http::Request, within};
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
 use tokio::task::JoinHandle;
@@ -33,16 +34,7 @@ use crate::{
     BindError, Config, Controller, EtcdConfig, Limits, Ready, StoreConfig, Tls, driver::Handle,
 };
 
-/// The longest wait for something that must happen.
-const TIMEOUT: Duration = Duration::from_secs(40);
-
 const TOKEN: &str = "an-admin-token-of-tests";
-
-async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, what)
-        .await
-        .expect("it happens in time")
-}
 
 /// A running controller. Dropping it stops it.
 struct Running {
@@ -115,7 +107,7 @@ impl Running {
     }
 
     async fn ready(mut self) -> Running {
-        soon(self.ready.wait()).await;
+        within("it is ready", self.ready.wait()).await;
         assert_eq!(self.ready.check(), Ok(()));
         self
     }
@@ -148,7 +140,7 @@ impl Running {
     async fn stop(mut self) {
         self.shutdown.cancel();
         let task = self.task.take().expect("it runs");
-        soon(task).await.expect("it ends well");
+        within("it stops", task).await.expect("it ends well");
         let file = self
             .file
             .as_ref()
@@ -160,7 +152,7 @@ impl Running {
                 tokio::task::yield_now().await;
             }
         };
-        soon(closed).await;
+        within("closed", closed).await;
     }
 
     /// GET on the operator API.
@@ -192,22 +184,9 @@ impl Running {
         token: Option<&str>,
         body: &str,
     ) -> (u16, String) {
-        use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        let address = self.http.strip_prefix("http://").unwrap();
-        let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-        let token = token.map(|t| format!("authorization: Bearer {t}\r\n"));
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\
-             content-length: {}\r\n{}\r\n{body}",
-            body.len(),
-            token.unwrap_or_default()
-        );
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        soon(stream.read_to_string(&mut answer)).await.unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        (status, body.to_owned())
+        let request = Request::new(method, &format!("{}{path}", self.http));
+        let answer = request.bearer(token).body(body).send().await.unwrap();
+        (answer.status, answer.text().into())
     }
 
     /// Repeats a GET until the answer is as expected.
@@ -216,20 +195,11 @@ impl Running {
         path: &str,
         right: impl Fn(&serde_json::Value) -> bool,
     ) -> serde_json::Value {
-        let mut every = tokio::time::interval(Duration::from_millis(10));
-        let mut last = serde_json::Value::Null;
-        let asking = async {
-            loop {
-                every.tick().await;
-                last = self.get(path).await;
-                if right(&last) {
-                    return;
-                }
-            }
-        };
-        let in_time = tokio::time::timeout(TIMEOUT, asking).await.is_ok();
-        assert!(in_time, "{path} stays {last:#}");
-        last
+        eventually(path, async || match self.get(path).await {
+            value if right(&value) => Ok(value),
+            value => Err(value),
+        })
+        .await
     }
 }
 

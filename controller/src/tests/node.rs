@@ -6,12 +6,11 @@ use longspan_proto::control::{
     self, ClaimRequest, FromNode, LinkReport, ToNode, from_node::Message as FromNodeMessage,
     nodes_client::NodesClient, to_node::Message as ToNodeMessage,
 };
+use longspan_tests::within;
 use longspan_topology::{encoding, routes::Routes};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
-
-use super::soon;
 
 /// A node's session.
 pub struct Node {
@@ -44,7 +43,9 @@ pub fn info(id: &str, role: control::Role, boot: u64) -> control::Node {
 }
 
 pub async fn client(url: &str) -> NodesClient<Channel> {
-    soon(NodesClient::connect(url.to_owned())).await.unwrap()
+    within("a connection", NodesClient::connect(url.to_owned()))
+        .await
+        .unwrap()
 }
 
 impl Node {
@@ -99,7 +100,7 @@ impl Node {
             })
             .await
             .unwrap();
-        let response = soon(client.session(ReceiverStream::new(messages))).await?;
+        let response = within("a session", client.session(ReceiverStream::new(messages))).await?;
         let mut node = Node {
             info,
             client,
@@ -130,7 +131,9 @@ impl Node {
     /// Whether the session still accepts messages.
     pub async fn try_send(&self, message: FromNodeMessage) -> bool {
         let message = Some(message);
-        soon(self.outgoing.send(FromNode { message })).await.is_ok()
+        within("it is sent", self.outgoing.send(FromNode { message }))
+            .await
+            .is_ok()
     }
 
     pub async fn heartbeat(&self) {
@@ -181,13 +184,13 @@ impl Node {
             identity: identity.into(),
         };
         let mut client = self.client.clone();
-        let reply = soon(client.claim(request)).await?;
+        let reply = within("a claim", client.claim(request)).await?;
         Ok(reply.into_inner())
     }
 
     /// Receives one message.
     pub async fn next(&mut self) -> Result<(), Status> {
-        let message = soon(self.incoming.message()).await?;
+        let message = within("a message", self.incoming.message()).await?;
         let message = message.ok_or_else(|| Status::ok("the session ended"))?;
         match message.message.expect("a message") {
             ToNodeMessage::Store(_) => {}

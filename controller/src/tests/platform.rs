@@ -12,6 +12,7 @@ use longspan_api::ApiRole;
 use longspan_platform::Services;
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{Author, BULK, Store, Txn, Write, embedded::Embedded};
+use longspan_tests::{eventually, within};
 use serde_json::json;
 
 use super::{Running, enrolment::DAY};
@@ -66,7 +67,7 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
             tokio::task::yield_now().await;
         }
     };
-    super::soon(has_both).await;
+    within("both", has_both).await;
     let ids = async || {
         file_for_edges(&leader)
             .await
@@ -122,7 +123,7 @@ async fn a_removed_tenants_key_stays_revoked_if_a_key_file_has_its_id() {
         store.read("/", None).await.unwrap().revision + 1,
     );
     fs::write(&file, format!("{} = {}", key["id"], key["secret"])).unwrap();
-    super::soon(changes.next()).await.unwrap();
+    within("a change", changes.next()).await.unwrap();
     running
         .post("/api/v1/tenants/north/remove", json!({"force": true}))
         .await;
@@ -315,11 +316,7 @@ async fn the_generations_of_past_streams_are_deleted_below_a_floor() {
     store.commit(Txn { compares, writes }).await.unwrap();
     let _running = start("a", &store, None).await;
     let left = async || store.read(prefix, None).await.unwrap().entries;
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while left().await.len() > 2 {
-        assert!(Instant::now() < deadline, "they are not deleted");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    eventually("they are deleted", async || left().await.len() <= 2).await;
     let left = Vec::from_iter(
         left()
             .await

@@ -1,10 +1,10 @@
 use longspan_proto::control::{self, ReleaseRequest, Role, from_node::Message as FromNodeMessage};
+use longspan_tests::within;
 use tonic::Code;
 
 use super::{
     Running, TOKEN,
     node::{self, Node},
-    soon,
 };
 
 #[tokio::test]
@@ -112,13 +112,15 @@ async fn stream_has_one_publisher_per_generation() {
         generation: first.generation,
     };
     let mut client = a.client.clone();
-    soon(client.release(release.clone())).await.unwrap();
+    within("a release", client.release(release.clone()))
+        .await
+        .unwrap();
     let room = controller.get("/api/v1/rooms/class").await;
     assert_eq!(room["streams"][0]["generation"], "0.2");
     assert_eq!(room["edges"][0]["members"], 2);
     release.session = b.session;
     release.generation = second.generation;
-    soon(client.release(release)).await.unwrap();
+    within("a release", client.release(release)).await.unwrap();
     a.until(|a| result(a).is_none()).await.unwrap();
     let third = a.claim("class", "teacher", "bob").await.unwrap();
     assert_eq!(third.generation, second.generation + 1);

@@ -1,10 +1,11 @@
 //! Stream keys: made, listed and revoked by operators, checked for edges.
 
 use longspan_proto::control::{StreamKeyReply, StreamKeyRequest};
+use longspan_tests::within;
 use serde_json::json;
 use tonic::{Code, Status};
 
-use super::{Running, node::client, soon};
+use super::{Running, node::client};
 
 const KEYS: &str = "/api/v1/stream-keys";
 
@@ -14,7 +15,7 @@ async fn check(controller: &Running, key: &str) -> Result<StreamKeyReply, Status
         edge: "hk-edge-1".into(),
         key: key.into(),
     };
-    let checked = soon(nodes.check_stream_key(request)).await;
+    let checked = within("a reply", nodes.check_stream_key(request)).await;
     checked.map(tonic::Response::into_inner)
 }
 

@@ -8,7 +8,8 @@ use std::{
 };
 
 use longspan_proto::control::{Role, nodes_client::NodesClient};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use longspan_tests::{eventually, nodes::Ca, within};
+use rcgen::CertificateParams;
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, StreamOwned};
 use tonic::{
     Code,
@@ -18,29 +19,13 @@ use tonic::{
 use super::{
     Running, Tls,
     node::{self, Node},
-    soon,
 };
 
-type Issuer = CertifiedIssuer<'static, KeyPair>;
-
-fn authority() -> Issuer {
-    let mut params = CertificateParams::new(Vec::new()).unwrap();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+fn issue(ca: &Ca, name: &str) -> (String, String) {
+    ca.issue(&CertificateParams::new([name.to_owned()]).unwrap())
 }
 
-fn issue(ca: &Issuer, name: &str) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
-    let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-    let certificate = params.signed_by(&key, ca).unwrap();
-    (certificate.pem(), key.serialize_pem())
-}
-
-async fn client(
-    url: &str,
-    ca: &Issuer,
-    id: Option<(&Issuer, &str)>,
-) -> Option<NodesClient<Channel>> {
+async fn client(url: &str, ca: &Ca, id: Option<(&Ca, &str)>) -> Option<NodesClient<Channel>> {
     let mut tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(ca.pem()))
         .domain_name("controller-1");
@@ -50,12 +35,15 @@ async fn client(
     }
     let endpoint = Channel::from_shared(url.replace("http://", "https://")).unwrap();
     let endpoint = endpoint.tls_config(tls).unwrap();
-    soon(endpoint.connect()).await.ok().map(NodesClient::new)
+    within("a connection", endpoint.connect())
+        .await
+        .ok()
+        .map(NodesClient::new)
 }
 
 #[tokio::test]
 async fn node_name_must_match_its_certificate() {
-    let (ca, stranger) = (authority(), authority());
+    let (ca, stranger) = (Ca::default(), Ca::default());
     let (cert, key) = issue(&ca, "controller-1");
     let tls = Tls {
         ca: ca.pem().into(),
@@ -86,7 +74,7 @@ async fn node_name_must_match_its_certificate() {
         stream: "teacher".into(),
         identity: "ann".into(),
     };
-    let result = soon(other.claim(request)).await.unwrap_err();
+    let result = within("a claim", other.claim(request)).await.unwrap_err();
     assert_eq!(result.code(), Code::PermissionDenied, "{result}");
 
     // Without a certificate of this authority no call is possible.
@@ -109,7 +97,7 @@ fn handshake(config: &Arc<ClientConfig>, address: &str) -> io::Result<Option<Han
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tls_session_is_resumed_until_the_nodes_certificate_expires() {
-    let ca = authority();
+    let ca = Ca::default();
     let tls = |(cert, key): (String, String)| Tls {
         ca: ca.pem().into(),
         cert: cert.into(),
@@ -119,13 +107,10 @@ async fn a_tls_session_is_resumed_until_the_nodes_certificate_expires() {
     let controller = Running::embedded_with(|config| config.tls = Some(own)).await;
     let address = controller.grpc.rsplit('/').next().unwrap();
 
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let mut params = CertificateParams::default();
     let expires = longspan_clock::unix_time() + Duration::from_secs(8);
     params.not_after = rcgen::date_time_ymd(1970, 1, 1) + expires;
-    let node = tls((
-        params.signed_by(&key, &ca).unwrap().pem(),
-        key.serialize_pem(),
-    ));
+    let node = tls(ca.issue(&params));
     let certificate = longspan_tls::Certificate::new(&node.cert, &node.key).unwrap();
     let config = crate::grpc::client_config(&node, certificate).unwrap();
     assert_eq!(
@@ -136,7 +121,7 @@ async fn a_tls_session_is_resumed_until_the_nodes_certificate_expires() {
         handshake(&config, address).unwrap(),
         Some(HandshakeKind::Resumed)
     );
-    longspan_tests::eventually("it is refused", Duration::from_secs(60), async || {
+    eventually("it is refused", async || {
         handshake(&config, address).is_err()
     })
     .await;

@@ -1,13 +1,13 @@
-//! A real etcd for tests. It uses free ports and is killed when dropped.
+//! The test kit's etcd, with this crate's client.
 
 use std::{
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    ops::{Deref, DerefMut},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use longspan_tests::free_address;
+use longspan_tests::etcd;
+pub use longspan_tests::etcd::programs;
 
 use super::{
     Error, Store,
@@ -15,29 +15,13 @@ use super::{
 };
 
 /// The timeout of calls; short, so that outages are noticed soon.
-const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The etcd programs to test with: `LONGSPAN_TEST_ETCD` (else the system's), and a second of
-/// another version in `LONGSPAN_TEST_ETCD_35`.
-pub fn programs() -> Vec<String> {
-    let first = std::env::var("LONGSPAN_TEST_ETCD").unwrap_or_else(|_| "/usr/bin/etcd".into());
-    let second = std::env::var("LONGSPAN_TEST_ETCD_35").ok();
-    std::iter::once(first).chain(second).collect()
-}
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running etcd.
 pub struct Server {
-    program: String,
-    options: Vec<String>,
-    name: String,
-    /// `name=peer URL` of all members.
-    cluster: String,
-    data: tempfile::TempDir,
-    client: String,
-    peer: String,
+    process: etcd::Etcd,
     /// What opens it.
     access: Access,
-    child: Option<Child>,
 }
 
 impl Server {
@@ -79,25 +63,12 @@ impl Server {
 
     /// A cluster that does not run yet.
     fn prepare(program: &str, members: usize, options: &[&str]) -> Vec<Server> {
-        let url = || format!("http://{}", free_address());
-        let server = |n| Server {
-            program: program.into(),
-            options: options.iter().map(|o| o.to_string()).collect(),
-            name: format!("test-{n}"),
-            cluster: String::new(),
-            data: tempfile::tempdir().expect("a temporary directory"),
-            client: url(),
-            peer: url(),
+        let members = etcd::Etcd::prepare_cluster(program, members, options);
+        let server = |process| Server {
+            process,
             access: Access::default(),
-            child: None,
         };
-        let mut servers: Vec<Server> = (0..members).map(server).collect();
-        let all = servers.iter().map(|s| format!("{}={}", s.name, s.peer));
-        let all = all.collect::<Vec<String>>().join(",");
-        for server in &mut servers {
-            server.cluster.clone_from(&all);
-        }
-        servers
+        members.into_iter().map(server).collect()
     }
 
     /// Its URL for clients.
@@ -114,35 +85,8 @@ impl Server {
             access: Arc::new(move || Ok(access.clone())),
             ..EtcdConfig::open_to_all(vec![self.endpoint()])
         };
-        let etcd = Etcd::open(config, TIMEOUT).await;
+        let etcd = Etcd::open(config, CALL_TIMEOUT).await;
         etcd.expect("a valid endpoint")
-    }
-
-    /// Starts the process on the same data and ports.
-    pub fn run(&mut self) {
-        let log = self.path().join("log");
-        let log = std::fs::File::options().create(true).append(true).open(log);
-        let child = Command::new(&self.program)
-            .args(["--name", &self.name, "--log-level", "error"])
-            .arg("--data-dir")
-            .arg(self.data())
-            .args(["--listen-client-urls", &self.client])
-            .args(["--advertise-client-urls", &self.client])
-            .args(["--listen-peer-urls", &self.peer])
-            .args(["--initial-advertise-peer-urls", &self.peer])
-            .args(["--initial-cluster", &self.cluster])
-            // Faster; tests do not simulate power failures.
-            .arg("--unsafe-no-fsync")
-            .args(&self.options)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log.expect("a log file"))
-            .spawn();
-        self.child = Some(child.unwrap_or_else(|e| panic!("{}: {e}", self.program)));
-    }
-
-    fn path(&self) -> &Path {
-        self.data.path()
     }
 
     /// Waits until it answers.
@@ -155,7 +99,7 @@ impl Server {
                 Err(other) => panic!("{other}"),
             }
         }
-        let log = std::fs::read_to_string(self.path().join("log")).unwrap_or_default();
+        let log = std::fs::read_to_string(self.log()).unwrap_or_default();
         panic!("etcd does not answer: {log}");
     }
 
@@ -163,49 +107,18 @@ impl Server {
     pub fn sign_in(&mut self, user: &str, password: &str) {
         self.access.user = Some((user.into(), password.into()));
     }
+}
 
-    /// Where its data are.
-    pub fn data(&self) -> PathBuf {
-        self.path().join("data")
-    }
+impl Deref for Server {
+    type Target = etcd::Etcd;
 
-    /// Kills the process; its data stays.
-    pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-
-    /// Sends a signal: `STOP` makes it hang, `CONT` continues it.
-    pub fn signal(&self, signal: &str) {
-        let pid = self.child.as_ref().expect("it runs").id().to_string();
-        let done = Command::new("kill").args(["-s", signal, &pid]).status();
-        assert!(done.expect("kill runs").success());
-    }
-
-    /// Stops the process and waits until all its threads have stopped: until then one may still answer.
-    pub fn stop(&self) {
-        self.signal("STOP");
-        let pid = self.child.as_ref().expect("it runs").id();
-        let is_stopped = || {
-            let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("its threads");
-            threads.flatten().all(|thread| {
-                // The state follows the name in brackets (proc(5)).
-                let stat = std::fs::read_to_string(thread.path().join("stat"));
-                stat.is_ok_and(|stat| stat.rsplit(") ").next().is_some_and(|s| s.starts_with('T')))
-            })
-        };
-        let deadline = Instant::now() + Duration::from_secs(10);
-        while !is_stopped() {
-            assert!(Instant::now() < deadline, "etcd does not stop");
-            std::thread::yield_now();
-        }
+    fn deref(&self) -> &etcd::Etcd {
+        &self.process
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
+impl DerefMut for Server {
+    fn deref_mut(&mut self) -> &mut etcd::Etcd {
+        &mut self.process
     }
 }

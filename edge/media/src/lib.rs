@@ -10,10 +10,6 @@
 //!
 //! Viewers always get both tracks: [`with_both_tracks`], [`GapFiller`].
 
-// For `irregular`, which other crates include.
-#[cfg(test)]
-extern crate self as longspan_media;
-
 pub mod aac;
 mod adts;
 mod bits;
@@ -27,8 +23,6 @@ mod grouper;
 pub mod hls;
 mod ingest;
 mod interleaver;
-#[cfg(test)]
-mod irregular;
 pub mod opus;
 mod packet;
 mod payload;

@@ -27,9 +27,6 @@ pub mod drain;
 pub mod grants;
 pub mod gzip;
 pub mod hls;
-#[cfg(test)]
-#[path = "../../media/src/irregular/mod.rs"]
-mod irregular;
 pub mod jobs;
 mod key_frame;
 mod limits;

@@ -13,12 +13,13 @@ use axum::{
     routing::post,
 };
 use longspan_edge::webhook;
+use longspan_tests::TIMEOUT;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    backbone::{Backbone, PATIENCE},
+    backbone::Backbone,
     client::{get, publish, token},
     rtmp::Client,
 };
@@ -62,7 +63,7 @@ impl Application {
     fn config(&self) -> webhook::Config {
         webhook::Config {
             url: self.url.parse().unwrap(),
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
             allow_unanswered: false,
         }
     }

@@ -17,13 +17,14 @@ use longspan_streams::{
     auth::Verb,
     publish::{Options, Publisher},
 };
+use longspan_tests::{TIMEOUT, eventually, within};
 use opus::{Application, Channels, Decoder as OpusDecoder, Encoder as OpusEncoder};
 use serde_json::json;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    backbone::{Backbone, PATIENCE},
+    backbone::Backbone,
     client::{LESSON, get, get_once_there, publish, run, spawn},
     webrtc::offer,
 };
@@ -45,7 +46,7 @@ fn stream() -> Stream {
 /// The next sample of a track, with the number of its group.
 async fn next_sample(track: &mut Subscription) -> Option<(u64, Sample)> {
     loop {
-        match timeout(PATIENCE, track.next()).await.expect("an event")? {
+        match within("an event", track.next()).await? {
             LocalEvent::Frame { group, frame, .. } => {
                 return Some((group, Sample::from_frame(Kind::Audio, &frame).unwrap()));
             }
@@ -64,17 +65,13 @@ async fn subscribe(edge: &Backbone, name: &str) -> (Subscription, (u64, Sample))
         track: Track::new(name).unwrap(),
         generation: Generation::new(0, 1),
     };
-    let published = async {
-        loop {
-            let mut track =
-                node.subscribe(id.clone(), node.id().clone(), Start::Latest, Duration::ZERO);
-            if let Some(first) = next_sample(&mut track).await {
-                return (track, first);
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(PATIENCE, published).await.expect("a sample")
+    eventually("a sample", async || {
+        let mut track =
+            node.subscribe(id.clone(), node.id().clone(), Start::Latest, Duration::ZERO);
+        let first = next_sample(&mut track).await?;
+        Some((track, first))
+    })
+    .await
 }
 
 /// The pitch of a tone in Hz, by how often it crosses zero.
@@ -266,7 +263,7 @@ async fn players_hear_browsers_that_send_opus() {
     {
         let file = folder.path().join(n.to_string());
         // Audio that a busy machine converts too late is replaced by silence, as it should be.
-        let deadline = Instant::now() + 2 * PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             listen(url, &file).await;
             let pitches = pitches(&file);

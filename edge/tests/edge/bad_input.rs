@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{
-    backbone::{Backbone, PATIENCE, node_config},
+    backbone::{Backbone, CLOSE_DEADLINE, node_config},
     client::{get, get_once_there, last_words, packets, publish, request, token},
 };
 
@@ -108,7 +108,7 @@ async fn is_closed_after(backbone: &Backbone, bytes: &[u8]) -> Vec<u8> {
     tcp.write_all(bytes).await.unwrap();
     let mut answer = vec![];
     // A reset counts as closed, too.
-    let _ = timeout(PATIENCE, tcp.read_to_end(&mut answer))
+    let _ = timeout(CLOSE_DEADLINE, tcp.read_to_end(&mut answer))
         .await
         .expect("the edge closes");
     answer

@@ -2,7 +2,7 @@
 
 use std::{process::Stdio, time::SystemTime};
 
-use jsonwebtoken::{EncodingKey, Header};
+use longspan_tests::{eventually, within};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -11,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::backbone::{Backbone, PATIENCE, POLL};
+use super::backbone::{Backbone, CLOSE_DEADLINE};
 
 pub const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
@@ -20,7 +20,7 @@ pub const LESSON: &str = concat!(
     "/../lab/sample/sample-lesson.flv"
 );
 
-/// A token for the room `math` that is valid for a minute.
+/// A token for the room `math` that is valid for longer than any test.
 pub fn token(identity: &str, grants: Value) -> String {
     let mut claims = claims(identity);
     for (name, value) in grants.as_object().unwrap() {
@@ -32,14 +32,13 @@ pub fn token(identity: &str, grants: Value) -> String {
 /// The claims of such a token.
 pub fn claims(identity: &str) -> Value {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let exp = now.unwrap().as_secs() + 60;
+    let exp = now.unwrap().as_secs() + 3_600;
     let video = json!({"room": "math", "roomJoin": true});
     json!({"iss": "school", "sub": identity, "exp": exp, "video": video})
 }
 
 pub fn sign(claims: &Value) -> String {
-    let key = EncodingKey::from_secret(SECRET.as_bytes());
-    jsonwebtoken::encode(&Header::default(), claims, &key).unwrap()
+    longspan_tests::token::sign(None, SECRET, claims)
 }
 
 fn ffmpeg(args: &[&str]) -> Command {
@@ -78,8 +77,7 @@ pub fn spawn(args: &[&str]) -> Child {
 
 /// Runs ffmpeg until it exits; returns whether it succeeded, its output, and its log.
 pub async fn run(args: &[&str]) -> (bool, String, String) {
-    let output = timeout(PATIENCE, ffmpeg(args).output());
-    let output = output.await.expect("ffmpeg ends in time").unwrap();
+    let output = within("ffmpeg ends", ffmpeg(args).output()).await.unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (
         output.status.success(),
@@ -90,7 +88,7 @@ pub async fn run(args: &[&str]) -> (bool, String, String) {
 
 /// Waits until ffmpeg exits by itself; returns its log.
 pub async fn last_words(child: Child) -> String {
-    let output = timeout(PATIENCE, child.wait_with_output());
+    let output = timeout(CLOSE_DEADLINE, child.wait_with_output());
     let output = output.await.expect("ffmpeg ends in time").unwrap();
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
@@ -187,8 +185,8 @@ pub async fn send(
 
 async fn answer(mut tcp: TcpStream) -> Answer {
     let mut bytes = vec![];
-    let read = timeout(PATIENCE, tcp.read_to_end(&mut bytes)).await;
-    read.expect("an answer in time").unwrap();
+    let read = within("an answer", tcp.read_to_end(&mut bytes)).await;
+    read.unwrap();
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n");
     let body = bytes.split_off(end.expect("a head") + 4);
     longspan_tests::hls::check_response(&body);
@@ -213,15 +211,5 @@ pub async fn get_once_there(edge: &Backbone, path: &str) -> Answer {
 
 /// Repeats a request until the response matches.
 pub async fn get_until(edge: &Backbone, path: &str, wanted: impl Fn(&Answer) -> bool) -> Answer {
-    let asking = async {
-        loop {
-            let answer = get(edge, path).await;
-            if wanted(&answer) {
-                return answer;
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    let answer = timeout(PATIENCE, asking).await;
-    answer.unwrap_or_else(|_| panic!("{path} is not as wanted in time"))
+    eventually(path, async || Some(get(edge, path).await).filter(&wanted)).await
 }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use longspan_edge::Limits;
+use longspan_tests::controller::OTHER;
 use serde_json::{Value, json};
 use tokio::{io::AsyncReadExt, time::timeout};
 
 use super::{
-    backbone::{Backbone, OTHER, PATIENCE},
+    backbone::{Backbone, CLOSE_DEADLINE},
     client::{Answer, ask, get, get_once_there, get_until, last_words, publish, request, token},
     logs::{CBOR, JSON, Logs},
 };
@@ -86,7 +87,7 @@ async fn members_are_closed_at_the_deadline_and_the_edge_runs_on() {
             }
         }
     };
-    let (reason, close) = timeout(PATIENCE, ended).await.expect("it is closed");
+    let (reason, close) = timeout(CLOSE_DEADLINE, ended).await.expect("it is closed");
     assert_eq!(reason, Some(json!("going_away")));
     assert_eq!(close, Some((1001, "going_away".into())));
     let refused = logs.try_connect(0, None, JSON).await.expect_err("refused");
@@ -136,7 +137,9 @@ async fn publishers_stay_and_viewers_have_time() {
 
     backbone.controller.drain(EXPIRED);
     let ended = async { while viewer.read(&mut bytes).await.unwrap() > 0 {} };
-    timeout(PATIENCE, ended).await.expect("the viewer is ended");
+    timeout(CLOSE_DEADLINE, ended)
+        .await
+        .expect("the viewer is ended");
     get_until(&backbone, playlist, |answer| answer.status == 307).await;
     let counted = |room: &Answer| {
         let stream = &room.json()["streams"][0];
@@ -191,5 +194,7 @@ async fn a_stopping_edge_sends_its_viewers_to_another_one() {
         refused.headers
     );
     let ended = async { while viewer.read(&mut bytes).await.unwrap() > 0 {} };
-    timeout(PATIENCE, ended).await.expect("the viewer is ended");
+    timeout(CLOSE_DEADLINE, ended)
+        .await
+        .expect("the viewer is ended");
 }

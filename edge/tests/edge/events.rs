@@ -1,14 +1,14 @@
 //! Server-sent events of a room.
 
+use longspan_tests::within;
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpStream,
-    time::timeout,
 };
 
 use super::{
-    backbone::{Backbone, PATIENCE},
+    backbone::Backbone,
     client::{ask, get, publish, request},
 };
 
@@ -37,8 +37,7 @@ impl Listener {
                 }
             }
         };
-        let found = timeout(PATIENCE, listening).await;
-        found.unwrap_or_else(|_| panic!("no event for {what}"))
+        within(what, listening).await
     }
 }
 

@@ -9,6 +9,9 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::logs::{CBOR, JSON, Logs, Member};
 
+/// How long to wait for an event before the next one is sent.
+const QUIET_INTERVAL: Duration = Duration::from_millis(2);
+
 const MESSAGES: u64 = 300;
 
 fn limits() -> Limits {
@@ -23,7 +26,7 @@ fn limits() -> Limits {
 async fn receive(mut member: Member, message: Option<Message>) {
     let mut received = Vec::new();
     while received.len() < MESSAGES as usize {
-        let event = tokio::time::timeout(Duration::from_millis(2), member.event(|_| true)).await;
+        let event = tokio::time::timeout(QUIET_INTERVAL, member.event(|_| true)).await;
         received.extend(event.ok().and_then(|event| event["body"].as_u64()));
         if let Some(message) = &message {
             member.send_raw(message.clone()).await;

@@ -1,5 +1,7 @@
 //! Viewers of a stream whose publisher's edge is lost: the old generation does not end, it only falls silent.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use longspan_edge::Handle;
 use longspan_media::{AudioTrack, Catalog, Kind, Sample, TrackInfo, VideoTrack, flv};
@@ -8,16 +10,16 @@ use longspan_proto::{
     wire::Frame,
 };
 use longspan_relay::node::Publisher;
-use longspan_tests::eventually;
+use longspan_tests::{eventually, within};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::{interval, timeout},
+    time::interval,
 };
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    backbone::{Backbone, PATIENCE, POLL},
+    backbone::Backbone,
     client::{get, get_until},
 };
 
@@ -176,9 +178,7 @@ impl Viewer {
 
     /// The next video frame: its timestamp in ms, and whether it is a key frame.
     async fn video_frame(&mut self) -> (u32, bool) {
-        timeout(PATIENCE, self.next())
-            .await
-            .expect("a video frame in time")
+        within("a video frame", self.next()).await
     }
 
     async fn next(&mut self) -> (u32, bool) {
@@ -224,7 +224,7 @@ async fn media_tracks_are_subscribed_before_the_catalog_is_known() {
     let backbone = Backbone::open().await;
     let mut publisher = ManualPublisher::claim(&backbone.edge).await;
     let mut viewer = Viewer::open(&backbone).await;
-    eventually("the video's subscription", PATIENCE, async || {
+    eventually("the video's subscription", async || {
         receivers(&backbone, "/video") == 1
     })
     .await;
@@ -234,10 +234,7 @@ async fn media_tracks_are_subscribed_before_the_catalog_is_known() {
     assert_eq!(viewer.video_frame().await, (1_000, true));
     assert_eq!(viewer.video_frame().await, (1_040, false));
     // Tracks that are not in the catalog are unsubscribed.
-    eventually("no audio", PATIENCE, async || {
-        receivers(&backbone, "/audio") == 0
-    })
-    .await;
+    eventually("no audio", async || receivers(&backbone, "/audio") == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -253,7 +250,7 @@ async fn the_next_generation_replaces_a_silent_one_at_its_first_key_frame_for_go
     // Its edge is lost. The publisher reconnects, and its clock restarts.
     let mut next = ManualPublisher::claim(&backbone.edge).await;
     next.video_catalog();
-    eventually("the next generation's subscription", PATIENCE, async || {
+    eventually("the next generation's subscription", async || {
         receivers(&backbone, "/video@0.2") == 1
     })
     .await;
@@ -281,7 +278,7 @@ async fn a_stream_that_the_controllers_forget_is_available_while_its_frames_arri
     let mut first = Viewer::open(&backbone).await;
     first.video_frame().await;
     let publishing = AbortOnDropHandle::new(tokio::spawn(async move {
-        let mut ticks = interval(POLL);
+        let mut ticks = interval(Duration::from_millis(10));
         for second in 1.. {
             ticks.tick().await;
             publisher.video_frame(second * 1_000, true);
@@ -321,7 +318,7 @@ async fn a_viewer_starts_with_the_audio_if_no_video_arrives() {
     let publisher = ManualPublisher::claim(&backbone.edge).await;
     publisher.catalog(0, vec![video(), audio()]);
     let _publishing = AbortOnDropHandle::new(tokio::spawn(async move {
-        let mut ticks = interval(10 * POLL);
+        let mut ticks = interval(Duration::from_millis(100));
         for group in 0.. {
             ticks.tick().await;
             publisher.audio_frame_in(group, group * 100);
@@ -341,7 +338,7 @@ async fn audio_that_is_added_later_is_in_hls_segments() {
         get_until(&backbone, playlist, |answer| answer.status == 200).await;
     };
     let publishing = async {
-        eventually("the video's subscription", PATIENCE, async || {
+        eventually("the video's subscription", async || {
             receivers(&backbone, "/video") == 1
         })
         .await;
@@ -351,7 +348,7 @@ async fn audio_that_is_added_later_is_in_hls_segments() {
     tokio::join!(first, publishing);
     publisher.catalog(1, vec![video(), audio()]);
     publisher.audio_frame(3_000);
-    eventually("the audio's subscription", PATIENCE, async || {
+    eventually("the audio's subscription", async || {
         receivers(&backbone, "/audio") == 1
     })
     .await;

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use longspan_edge::Limits;
+use longspan_tests::TIMEOUT;
 use serde_json::json;
 use tokio::time::timeout;
 
 use super::{
-    backbone::PATIENCE,
+    backbone::CLOSE_DEADLINE,
     logs::{CBOR, JSON, Logs},
 };
 
@@ -16,7 +17,7 @@ async fn members_move_to_the_named_edge_and_lose_nothing() {
     let mut limits = Limits::default();
     limits.messages.presence = false;
     // Longer than this test takes: the edge stops only because its members have left.
-    limits.messages.goaway = PATIENCE * 10;
+    limits.messages.goaway = TIMEOUT * 10;
     let logs = Logs::with(2, true, limits).await;
     let (mut observer, _) = logs.join_at(1, 9, None, JSON).await;
     let (mut mover, _) = logs.join_at(0, 1, None, JSON).await;
@@ -88,7 +89,7 @@ async fn members_that_stay_are_closed_with_a_reason() {
             }
         }
     };
-    let (reason, close) = timeout(PATIENCE, ended).await.expect("it is closed");
+    let (reason, close) = timeout(CLOSE_DEADLINE, ended).await.expect("it is closed");
     assert_eq!(reason, Some(json!("going_away")));
     assert_eq!(close, Some((1001, "going_away".into())));
 }

@@ -1,12 +1,10 @@
 //! Members of a room while the leader of its log is killed: nothing is lost, repeated or out of
 //! order, and no controller is needed.
 
+use longspan_tests::{TIMEOUT, within};
 use tokio::time::timeout;
 
-use super::{
-    backbone::PATIENCE,
-    logs::{Logs, Member, Received},
-};
+use super::logs::{Logs, Member, Received};
 
 /// Messages published by each member.
 const EACH: u64 = 60;
@@ -32,7 +30,7 @@ async fn publish_all(mut member: Member, total: usize) -> Received {
             received.record(&message);
         }
     };
-    if timeout(PATIENCE, publishing).await.is_err() {
+    if timeout(TIMEOUT, publishing).await.is_err() {
         panic!(
             "{} acked, {} of {total} seen",
             received.acked.len(),
@@ -98,7 +96,7 @@ async fn members_notice_nothing_when_the_leader_is_killed() {
     // Its own message may arrive before its ack.
     let mut received = Received::default();
     while received.acked.is_empty() {
-        received.record(&timeout(PATIENCE, late.next()).await.expect("an answer"));
+        received.record(&within("an answer", late.next()).await);
     }
     assert_eq!(received.acked, [(1, 3 * ordered + 1)]);
 }
@@ -110,14 +108,14 @@ async fn without_a_majority_messages_are_unavailable_and_with_one_they_are_accep
     member.publish(1, "log").await;
     let mut received = Received::default();
     while received.acked.is_empty() || received.seen.is_empty() {
-        received.record(&timeout(PATIENCE, member.next()).await.expect("a message"));
+        received.record(&within("a message", member.next()).await);
     }
     let leader = logs.leader().await;
     let other = (leader + 1) % 3;
     logs.relays[leader].kill();
     logs.relays[other].kill();
     member.publish(2, "log").await;
-    let message = timeout(PATIENCE, member.next()).await.expect("an answer");
+    let message = within("an answer", member.next()).await;
     assert_eq!(
         (message["error"].as_str(), message["n"].as_u64()),
         (Some("unavailable"), Some(2))
@@ -128,7 +126,7 @@ async fn without_a_majority_messages_are_unavailable_and_with_one_they_are_accep
     member.publish(2, "log").await;
     let mut received = Received::default();
     while received.acked.is_empty() || received.seen.is_empty() {
-        received.record(&timeout(PATIENCE, member.next()).await.expect("a message"));
+        received.record(&within("a message", member.next()).await);
     }
     assert_eq!(received.acked, [(2, 2)]);
     assert_eq!((received.seen[0].0, received.seen[0].2), (2, 2));

@@ -2,37 +2,33 @@
 
 use std::{collections::VecDeque, net::SocketAddr, time::Duration};
 
-use futures_util::{SinkExt, StreamExt};
+use futures_util::SinkExt;
 use longspan_edge::{Config, Edge, Handle, Limits, auth};
 use longspan_proto::{
     control::{GroupMember, Groups, MoveStatus, Moves, PlacementGroup, RoomMove, RoomState},
-    ids::{BootId, Net, NodeId, Region, Zone},
+    ids::{Net, NodeId},
     wire::Role,
 };
-use longspan_relay::{
-    node::{self, BindError, Directory, Fixed, Node, NodeInfo},
-    tls,
+use longspan_relay::node::{self, BindError, Directory, Fixed, Node};
+use longspan_tests::{
+    eventually,
+    nodes::{Ca, info},
+    websocket::{self, WebSocket},
+    within,
 };
-use longspan_tests::eventually;
 use longspan_topology::routes::{Hop, Path};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    runtime::Runtime,
-};
-use tokio_tungstenite::{
-    MaybeTlsStream, WebSocketStream, connect_async,
-    tungstenite::{Error, Message, client::IntoClientRequest},
-};
+use tokio::runtime::Runtime;
+use tokio_tungstenite::tungstenite::Message;
 use tokio_util::sync::CancellationToken;
-
-use super::backbone::{PATIENCE, POLL};
 
 pub const GROUP: u64 = 9;
 /// A second group of the same relays.
 pub const OTHER: u64 = 10;
+
+/// How soon a request is repeated.
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 const RELAYS: [&str; 3] = ["a", "b", "c"];
 
 pub const JSON: &str = "longspan.v1+json";
@@ -82,13 +78,10 @@ impl Relay {
                     }
                 }
                 // The previous instance may still hold the port or the disk.
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         });
-        let node = tokio::time::timeout(PATIENCE, bind)
-            .await
-            .expect("it can start")
-            .unwrap();
+        let node = within("it can start", bind).await.unwrap();
         self.config.internet.listen = node.handle().address();
         self.handle = Some(node.handle());
         runtime.spawn(node.run(CancellationToken::new()));
@@ -162,14 +155,8 @@ impl TestEdge {
 
     /// Sends a GET request and returns the JSON response.
     pub async fn get(&self, path: &str) -> Value {
-        let mut tcp = TcpStream::connect(self.http).await.unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: edge\r\nConnection: close\r\n\r\n");
-        tcp.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        let read = tokio::time::timeout(PATIENCE, tcp.read_to_string(&mut answer)).await;
-        read.expect("an answer in time").unwrap();
-        let (_, body) = answer.split_once("\r\n\r\n").expect("a head");
-        serde_json::from_str(body).expect("JSON")
+        let answer = longspan_tests::http::get(&format!("http://{}{path}", self.http)).await;
+        answer.unwrap().json()
     }
 
     /// Stops it gracefully.
@@ -212,7 +199,7 @@ impl Logs {
 
     /// The same with these placement groups; the room starts in [`GROUP`].
     pub async fn of(groups: &[u64], edges: usize, open: bool, limits: Limits) -> Logs {
-        let ca = Ca::new();
+        let ca = Ca::default();
         let mut relays = Vec::new();
         for name in RELAYS {
             relays.push(Relay::new(&ca, name).await);
@@ -272,7 +259,7 @@ impl Logs {
             });
         }
         logs.leader().await;
-        eventually("the edges are attached", PATIENCE, async || {
+        eventually("the edges are attached", async || {
             let mut nodes = logs.edges.iter().filter_map(TestEdge::node);
             nodes.all(|node| node.attached().len() == RELAYS.len())
         })
@@ -297,13 +284,8 @@ impl Logs {
 
     /// Waits until an edge admits members.
     pub async fn wait_until_admitted(&self, edge: usize) {
-        let trying = async {
-            while self.try_connect(edge, None, JSON).await.is_err() {
-                tokio::time::sleep(POLL).await;
-            }
-        };
-        let admitted = tokio::time::timeout(PATIENCE, trying).await;
-        admitted.expect("the edge admits members");
+        let connect = async || self.try_connect(edge, None, JSON).await;
+        eventually("the edge admits members", connect).await;
     }
 
     fn send_directory_with(&self, change: impl FnOnce(&mut Directory)) {
@@ -312,12 +294,13 @@ impl Logs {
             let info = info(
                 &relay.config.node,
                 Role::Relay,
+                "here",
                 relay.config.internet.listen,
             );
             directory.nodes.insert(info.id.clone(), info);
         }
         for edge in &self.edges {
-            let mut node = info(&edge.id, Role::Edge, edge.address);
+            let mut node = info(&edge.id, Role::Edge, "here", edge.address);
             node.attached = RELAYS.map(|name| NodeId::new(name).unwrap()).to_vec();
             node.http_url = edge.url();
             directory.nodes.insert(node.id.clone(), node);
@@ -357,10 +340,7 @@ impl Logs {
 
     /// Waits for a leader; returns its index in `relays`.
     pub async fn leader(&self) -> usize {
-        eventually("a leader", PATIENCE, async || {
-            self.relays.iter().any(Relay::leads)
-        })
-        .await;
+        eventually("a leader", async || self.relays.iter().any(Relay::leads)).await;
         self.relays.iter().position(Relay::leads).unwrap()
     }
 
@@ -431,21 +411,12 @@ impl Logs {
     ) -> Result<Member, Value> {
         let http = self.edges[edge].http;
         let url = format!("ws://{http}/rooms/math/messages{query}");
-        let mut request = url.into_client_request().unwrap();
-        request
-            .headers_mut()
-            .insert("sec-websocket-protocol", protocol.parse().unwrap());
-        match connect_async(request).await {
-            Ok((socket, _)) => Ok(Member {
-                socket,
-                cbor: protocol == CBOR,
-                events: VecDeque::new(),
-            }),
-            Err(Error::Http(answer)) => {
-                Err(serde_json::from_slice(answer.body().as_deref().unwrap_or_default()).unwrap())
-            }
-            Err(error) => panic!("{error}"),
-        }
+        let socket = WebSocket::connect(&url, &[(websocket::PROTOCOL, protocol)]).await;
+        Ok(Member {
+            socket: socket.map_err(|error| websocket::refusal(error).json())?,
+            cbor: protocol == CBOR,
+            events: VecDeque::new(),
+        })
     }
 
     /// Waits for the welcome of a member that has sent its hello.
@@ -462,23 +433,21 @@ impl Logs {
                     members: RELAYS.map(str::to_owned).to_vec(),
                     ..RoomState::default()
                 });
-                if let Ok(message) = tokio::time::timeout(POLL, member.next()).await
+                if let Ok(message) = tokio::time::timeout(RETRY_INTERVAL, member.next()).await
                     && message["t"] == "welcome"
                 {
                     break message;
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, welcome)
-            .await
-            .expect("a welcome")
+        within("a welcome", welcome).await
     }
 }
 
 /// A member's connection.
 #[derive(Debug)]
 pub struct Member {
-    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    socket: WebSocket,
     cbor: bool,
     /// Received events that were not returned yet.
     events: VecDeque<Value>,
@@ -498,7 +467,11 @@ impl Member {
     }
 
     pub async fn send_raw(&mut self, message: Message) {
-        self.socket.send(message).await.expect("the edge receives");
+        self.socket
+            .stream
+            .send(message)
+            .await
+            .expect("the edge receives");
     }
 
     pub async fn publish(&mut self, n: u64, class: &str) {
@@ -517,21 +490,12 @@ impl Member {
     /// The next message, or the code and reason with which the edge closed the connection. Cancel
     /// safe.
     pub async fn next_or_close(&mut self) -> Result<Value, Option<(u16, String)>> {
-        loop {
-            match self.socket.next().await {
-                Some(Ok(Message::Text(text))) if !self.cbor => {
-                    return Ok(serde_json::from_str(&text).unwrap());
-                }
-                Some(Ok(Message::Binary(bytes))) if self.cbor => {
-                    return Ok(ciborium::from_reader(&bytes[..]).unwrap());
-                }
-                Some(Ok(Message::Close(frame))) => {
-                    return Err(frame.map(|f| (f.code.into(), f.reason.to_string())));
-                }
-                Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
-                Some(Ok(other)) => panic!("in the wrong frame: {other:?}"),
-                Some(Err(_)) | None => return Err(None),
-            }
+        if !self.cbor {
+            return self.socket.receive().await;
+        }
+        match self.socket.receive_frame().await? {
+            Message::Binary(bytes) => Ok(ciborium::from_reader(&bytes[..]).unwrap()),
+            other => panic!("in the wrong frame: {other:?}"),
         }
     }
 
@@ -558,9 +522,7 @@ impl Member {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, answer)
-            .await
-            .expect("an answer")
+        within("an answer", answer).await
     }
 
     /// The next event of the room that matches, also from batches.
@@ -576,9 +538,7 @@ impl Member {
                 self.keep_event(message);
             }
         };
-        tokio::time::timeout(PATIENCE, event)
-            .await
-            .expect("an event as wanted")
+        within("an event as wanted", event).await
     }
 }
 
@@ -615,62 +575,5 @@ impl Received {
         };
         let from = event["from"].as_str().unwrap_or_default().to_owned();
         self.seen.push((seq, from, event["body"].as_u64().unwrap()));
-    }
-}
-
-fn info(id: &NodeId, role: Role, address: SocketAddr) -> NodeInfo {
-    NodeInfo {
-        id: id.clone(),
-        role,
-        boot: BootId(0),
-        region: Region::new("here").unwrap(),
-        zone: Zone::new("here").unwrap(),
-        country: String::new(),
-        city: String::new(),
-        lat: 0.0,
-        lon: 0.0,
-        quic: vec![address],
-        nets: Vec::new(),
-        http_url: String::new(),
-        rtmp_url: String::new(),
-        admin_url: String::new(),
-        version: String::new(),
-        features: 0,
-        attached: Vec::new(),
-        draining: false,
-        cordoned: false,
-        drain_left: Duration::ZERO,
-    }
-}
-
-/// An operator's certificate authority.
-struct Ca {
-    issuer: rcgen::Issuer<'static, rcgen::KeyPair>,
-    pem: String,
-}
-
-impl Ca {
-    fn new() -> Ca {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let pem = params.self_signed(&key).unwrap().pem();
-        Ca {
-            issuer: rcgen::Issuer::new(params, key),
-            pem,
-        }
-    }
-
-    fn config(&self, name: &str, role: Role) -> node::Config {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let params = rcgen::CertificateParams::new(vec![name.to_owned()]).unwrap();
-        let tls = tls::Identity::Pem {
-            ca: self.pem.clone(),
-            cert: params.signed_by(&key, &self.issuer).unwrap().pem(),
-            key: key.serialize_pem(),
-        };
-        let region = Region::new("here").unwrap();
-        let any = ([127, 0, 0, 1], 0).into();
-        node::Config::new(NodeId::new(name).unwrap(), role, region, any, tls)
     }
 }

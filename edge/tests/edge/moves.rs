@@ -15,7 +15,6 @@ use longspan_tests::eventually;
 use serde_json::{Value, json};
 
 use super::{
-    backbone::PATIENCE,
     client::{claims, sign},
     logs::{GROUP, JSON, Logs, Member, OTHER},
 };
@@ -25,7 +24,7 @@ const WINDOW: u64 = 20;
 
 /// Waits until a move is finished.
 async fn moved(logs: &Logs, transfer: u64) {
-    eventually("the move is over", PATIENCE, async || {
+    eventually("the move is over", async || {
         let moves = logs.moves();
         let of_it = moves.iter().filter(|status| status.word == transfer);
         for status in of_it.clone() {
@@ -111,7 +110,7 @@ async fn members_go_on_while_their_room_moves_back_and_forth() {
     let (mut from, mut to) = (GROUP, OTHER);
     for transfer in 1..=3 {
         let before = acked.load(Ordering::Relaxed);
-        eventually("more messages", PATIENCE, async || {
+        eventually("more messages", async || {
             acked.load(Ordering::Relaxed) >= before + 40
         })
         .await;
@@ -224,7 +223,7 @@ async fn a_move_to_a_group_without_a_leader_is_cancelled_unnoticed() {
     logs.move_room(1, GROUP, OTHER);
     // The room stays open while the other group is contacted.
     let mut n = 1;
-    let why = eventually("the leader says why it cancelled", PATIENCE, async || {
+    let why = eventually("the leader says why it cancelled", async || {
         n += 1;
         member.publish(n, "log").await;
         assert_eq!(member.answer().await["seq"], n);

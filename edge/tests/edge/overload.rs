@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use super::{
-    backbone::{Backbone, PATIENCE},
+    backbone::{Backbone, CLOSE_DEADLINE},
     client::{ask, get, get_once_there, get_until, last_words, publish, token},
 };
 
@@ -51,7 +51,7 @@ async fn viewers_are_refused_first_and_the_newest_is_disconnected() {
     );
 
     set(Headroom::Shed(0.1));
-    let ended = timeout(PATIENCE, copy(&mut newer, &mut sink())).await;
+    let ended = timeout(CLOSE_DEADLINE, copy(&mut newer, &mut sink())).await;
     assert!(ended.is_ok(), "the newest viewer is still connected");
     assert_refused(&backbone, member).await;
     let output = last_words(publish(&backbone.rtmp("math/second"))).await;

@@ -5,10 +5,7 @@ use longspan_edge::Limits;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::{
-    backbone::POLL,
-    logs::{CBOR, JSON, Logs, Member},
-};
+use super::logs::{CBOR, JSON, Logs, Member, RETRY_INTERVAL};
 
 fn limits() -> Limits {
     let mut limits = Limits::default();
@@ -241,7 +238,7 @@ async fn one_too_many(limits: Limits, burst: u64, slug: &str) {
         }
         let refusal = (&answer["error"], &answer["limit"], n);
         assert_eq!(refusal, (&json!(slug), &json!(1), burst + 1), "{answer}");
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
         member.publish(n, "log").await;
     }
     let mut want: Vec<u64> = (1..=burst + 1).collect();

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use longspan_media::flv::amf0::{self, Value};
 use longspan_rtmp::chunk::{self, Message};
+use longspan_tests::within;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::timeout,
 };
 
-use super::backbone::{Backbone, PATIENCE};
+use super::backbone::Backbone;
 
 /// Message type ids (§5.4, §7.1).
 pub const SET_CHUNK_SIZE: u8 = 1;
@@ -73,7 +73,7 @@ impl Client {
 
     /// The code and the description of the next `onStatus`.
     pub async fn status(&mut self) -> (String, String) {
-        timeout(PATIENCE, async {
+        within("a status", async {
             loop {
                 let message = self.next().await;
                 if message.kind != COMMAND {
@@ -88,7 +88,6 @@ impl Client {
             }
         })
         .await
-        .expect("a status in time")
     }
 
     async fn next(&mut self) -> Message {

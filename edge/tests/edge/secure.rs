@@ -9,6 +9,7 @@ use http_body_util::Empty;
 use hyper::{client::conn::http2, ext::Protocol};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use longspan_edge::{Limits, Tls};
+use longspan_tests::within;
 use longspan_tls::Certificate;
 use rustls::{
     ClientConfig, RootCertStore,
@@ -30,7 +31,7 @@ use tokio_tungstenite::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    backbone::{Backbone, PATIENCE},
+    backbone::{Backbone, CLOSE_DEADLINE},
     client::{LESSON, get_once_there, publish, run},
 };
 
@@ -215,7 +216,7 @@ pub async fn connect(edge: &Backbone, identity: &Identity, protocol: &str) -> Tl
 /// The edge answers what is no message with an error.
 async fn is_answered<S: AsyncRead + AsyncWrite + Unpin>(mut socket: WebSocketStream<S>) {
     socket.send(Message::text("?")).await.unwrap();
-    let answer = timeout(PATIENCE, socket.next()).await.unwrap().unwrap();
+    let answer = within("a message", socket.next()).await.unwrap();
     let answer: Value = serde_json::from_str(answer.unwrap().to_text().unwrap()).unwrap();
     assert_eq!(answer["error"], "invalid", "{answer}");
 }
@@ -258,11 +259,11 @@ async fn silent_connections_are_closed() {
     limits.streams.stall = Duration::from_millis(200);
     let (edge, _folder) = edge_with(&identity, limits).await;
     let mut plain = TcpStream::connect(edge.addresses.http).await.unwrap();
-    let closed = timeout(PATIENCE, plain.read_to_end(&mut Vec::new())).await;
+    let closed = timeout(CLOSE_DEADLINE, plain.read_to_end(&mut Vec::new())).await;
     assert!(closed.is_ok(), "HTTP without TLS stays open");
     for protocol in ["http/1.1", "h2"] {
         let mut tls = connect(&edge, &identity, protocol).await;
-        let closed = timeout(PATIENCE, tls.read_to_end(&mut Vec::new())).await;
+        let closed = timeout(CLOSE_DEADLINE, tls.read_to_end(&mut Vec::new())).await;
         assert!(closed.is_ok(), "{protocol} stays open");
     }
 }

@@ -3,13 +3,10 @@
 use std::collections::BTreeMap;
 
 use longspan_edge::Limits;
+use longspan_tests::within;
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
-use super::{
-    backbone::PATIENCE,
-    logs::{CBOR, JSON, Logs, Member},
-};
+use super::logs::{CBOR, JSON, Logs, Member};
 
 /// More than a batch, fewer than the edge holds. Every third message is state, of four keys.
 const MESSAGES: u64 = 400;
@@ -29,7 +26,7 @@ struct Received {
 async fn receive(member: &mut Member) -> Received {
     let (mut received, mut seq) = (Received::default(), 0);
     while seq < MESSAGES {
-        let message = timeout(PATIENCE, member.next()).await.expect("a message");
+        let message = within("a message", member.next()).await;
         let events = match message["t"].as_str() {
             Some("ev") => vec![message.clone()],
             Some("evs") => message["evs"].as_array().unwrap().clone(),
@@ -75,7 +72,7 @@ async fn a_member_that_skips_gets_all_other_messages_and_the_same_state() {
         // Stay below the limit of unanswered messages.
         if n % 100 == 0 {
             let acked = async { while writer.answer().await["n"] != n {} };
-            timeout(PATIENCE, acked).await.expect("acks");
+            within("acks", acked).await;
         }
     }
     let mut all = Vec::new();

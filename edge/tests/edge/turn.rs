@@ -14,7 +14,7 @@ use tokio::{
 use tokio_rustls::client::TlsStream;
 
 use super::{
-    backbone::{Backbone, PATIENCE},
+    backbone::{Backbone, CLOSE_DEADLINE},
     client::{post, request, token},
     expiry::ending_in,
     secure::{Identity, connect, edge_with, identity},
@@ -90,7 +90,7 @@ async fn allocate(
 }
 
 async fn is_closed(mut tls: TlsStream<TcpStream>) -> bool {
-    let read = timeout(PATIENCE, tls.read(&mut [0])).await;
+    let read = timeout(CLOSE_DEADLINE, tls.read(&mut [0])).await;
     matches!(read, Ok(Ok(0) | Err(_)))
 }
 
@@ -125,7 +125,7 @@ async fn credentials_end_with_the_users_access() {
     // Neither client connects. If that ended the sessions, the first one would end first.
     let lasting = open(&edge, &token("ben", json!({}))).await;
     let ending = open(&edge, &ending_in(3)).await;
-    eventually("the credentials end", PATIENCE, async || {
+    eventually("the credentials end", async || {
         allocate(&edge, &identity, &ending).await.err() == Some(403)
     })
     .await;

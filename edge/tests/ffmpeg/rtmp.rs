@@ -4,21 +4,18 @@ use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
     thread,
-    time::Duration,
 };
 
 use bytes::Bytes;
 use longspan_media::{Ingest, Kind, VideoCodec, flv};
 use longspan_rtmp::{Event, Input, Output, Session, Target};
+use longspan_tests::TIMEOUT;
 
 use crate::{
     assert_same,
     lesson::{self, Lesson},
     packets::{ffmpeg, packets, packets_with},
 };
-
-/// Longer than anything on the loopback interface takes. A test that hangs fails after it.
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The server's side of a connection.
 struct Connection {
@@ -29,7 +26,7 @@ struct Connection {
 impl Connection {
     fn accept(listener: &TcpListener) -> Connection {
         let (socket, _) = listener.accept().unwrap();
-        socket.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Connection {
             session: Session::new(1),
             socket,

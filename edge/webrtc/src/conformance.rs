@@ -3,19 +3,16 @@
 use std::time::{Duration, Instant};
 
 use longspan_media::{AudioCodec, Content, Kind};
-
-use self::irregular::{
+use longspan_tests::irregular::{
     origin::{Sent, publish},
     playback::{Output, Playback},
     source::{Source, sources},
 };
+
 use crate::{
     frame::Converter,
     track_clock::{ClockId, TrackClocks},
 };
-
-#[path = "../../media/src/irregular/mod.rs"]
-mod irregular;
 
 #[test]
 fn frames_of_an_irregular_source_have_no_hole_and_stay_in_sync() {

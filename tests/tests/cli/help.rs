@@ -1,5 +1,7 @@
 //! Reads the `--help` of every command.
 
+use longspan_tests::process::stdout_of;
+
 use crate::kit::command::longspan;
 
 /// The help of one command.
@@ -30,10 +32,8 @@ pub fn all() -> Vec<Help> {
 
 fn walk(name: &str) -> Vec<Help> {
     let args: Vec<&str> = name.split(' ').skip(1).chain(["--help"]).collect();
-    let output = longspan(&args).env_remove("COLUMNS").output();
-    let output = output.expect("longspan runs");
-    assert!(output.status.success(), "{args:?}: {output:?}");
-    let help = Help::read(name, &String::from_utf8(output.stdout).expect("text"));
+    let output = stdout_of(longspan(&args).env_remove("COLUMNS"));
+    let help = Help::read(name, &output);
     let below = help.commands.iter();
     let below = below.flat_map(|command| walk(&format!("{name} {}", command.syntax)));
     let mut all: Vec<Help> = below.collect();

@@ -3,12 +3,13 @@
 use std::fs;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use longspan_tests::process;
 use serde_json::{Value, json};
 
 use super::{
     refused,
     responses::{Controller, assert_lines, error, node},
-    run, told,
+    run,
 };
 use crate::kit::command::longspan;
 
@@ -116,7 +117,7 @@ fn a_token_is_signed_with_a_secret_from_the_environment() {
     let sign = |line: &str| {
         let mut command = longspan(&line.split(' ').collect::<Vec<_>>());
         command.env("LONGSPAN_KEY_SECRET", "s".repeat(64));
-        told(command.output().expect("longspan runs"))
+        process::run(&mut command)
     };
     let (code, token, errors) = sign("key token --room math --id k --admin --name Ann");
     assert_eq!(code, 0, "{errors}");

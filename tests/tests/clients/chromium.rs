@@ -4,18 +4,11 @@ use std::{
     io::{BufRead, BufReader, Read},
     process::{Command, Stdio},
     sync::Arc,
-    time::Duration,
 };
 
-use futures_util::{SinkExt, StreamExt};
+use longspan_tests::{process::Process, websocket::WebSocket, within};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::net::TcpStream;
-use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, tungstenite::Message};
-
-use crate::kit::process::Process;
-
-const ANSWER: Duration = Duration::from_secs(30);
 
 /// A browser, for one page or more.
 pub struct Browser {
@@ -82,7 +75,7 @@ impl Browser {
 
 /// One page, in a window of its own.
 pub struct Page {
-    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    socket: WebSocket,
     session: String,
     next: u64,
     _browser: Arc<Browser>,
@@ -96,7 +89,7 @@ impl Page {
 
     /// Opens `url` in a window of this width and height.
     pub async fn open_in(browser: &Arc<Browser>, url: &str, [width, height]: [u32; 2]) -> Page {
-        let (socket, _) = tokio_tungstenite::connect_async(&browser.devtools)
+        let socket = WebSocket::connect(&browser.devtools, &[])
             .await
             .expect("DevTools answers");
         let mut page = Page {
@@ -164,30 +157,16 @@ impl Page {
         if !self.session.is_empty() {
             message["sessionId"] = self.session.clone().into();
         }
-        self.socket
-            .send(Message::text(message.to_string()))
-            .await
-            .expect("the browser listens");
+        self.socket.send(&message).await;
         let answer = async {
             loop {
-                let message = self
-                    .socket
-                    .next()
-                    .await
-                    .expect("the browser is there")
-                    .expect("a message");
-                let Message::Text(text) = message else {
-                    continue;
-                };
-                let value: Value = serde_json::from_str(&text).expect("JSON");
+                let value = self.socket.receive().await.expect("the browser is there");
                 if value["id"] == id {
                     assert!(value["error"].is_null(), "{method}: {}", value["error"]);
                     return value["result"].clone();
                 }
             }
         };
-        tokio::time::timeout(ANSWER, answer)
-            .await
-            .unwrap_or_else(|_| panic!("not within {ANSWER:?}: an answer to {method}"))
+        within(&format!("an answer to {method}"), answer).await
     }
 }

@@ -1,20 +1,23 @@
 //! `longspan up` as a test sees it.
 
 use std::{
-    io::{BufRead, BufReader},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::mpsc,
     time::Duration,
 };
 
+use longspan_tests::{
+    TIMEOUT, http,
+    process::{self, Process, stdout_of},
+};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{command::binary, http, process::Process};
+use super::command::{binary, longspan};
 
-/// How long a whole backbone may take to be ready, in a debug build on a busy machine.
-const READY: Duration = Duration::from_secs(60);
+/// `up` ends within this time of SIGTERM.
+const STOP_DEADLINE: Duration = Duration::from_secs(15);
 
 /// The data directory of a region's relay.
 fn relay_data(data: &TempDir, region: &str) -> PathBuf {
@@ -55,7 +58,7 @@ impl Backbone {
     /// Stops it, and starts it again in the same data directory.
     pub fn start_again(mut self, args: &[&str]) -> Backbone {
         self.process.signal("TERM");
-        self.process.wait(READY);
+        self.process.wait();
         let none = tempfile::tempdir().expect("a temporary directory");
         Backbone::start_in(std::mem::replace(&mut self.data, none), args, &[])
     }
@@ -117,18 +120,14 @@ impl Backbone {
             .env("LONGSPAN_TRANSCODING_JOBS", "0")
             .envs(env.iter().copied());
         command.stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut process = Process::spawn("longspan up", &mut command);
-        let stdout = process.child().stdout.take().expect("piped");
-        let (send, receive) = mpsc::channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                if send.send(line).is_err() {
-                    return;
-                }
-            }
-        });
-        let line = receive.recv_timeout(READY).unwrap_or_else(|why| match why {
-            mpsc::RecvTimeoutError::Timeout => panic!("not within {READY:?}: the ready line"),
+        Backbone::once_ready(Process::spawn("longspan up", &mut command), data)
+    }
+
+    /// Waits for the ready line of an `up -o json` whose output is piped.
+    pub fn once_ready(mut process: Process, data: TempDir) -> Backbone {
+        let lines = process::lines(process.child().stdout.take().expect("piped"));
+        let line = lines.recv_timeout(TIMEOUT).unwrap_or_else(|why| match why {
+            mpsc::RecvTimeoutError::Timeout => panic!("not within {TIMEOUT:?}: the ready line"),
             mpsc::RecvTimeoutError::Disconnected => panic!("`up` has ended"),
         });
         let info: Value = serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line}"));
@@ -177,19 +176,28 @@ impl Backbone {
             .json()
     }
 
-    /// Runs an operator's command against this backbone; gives its exit code, stdout, stderr.
+    /// An operator's command against this backbone.
+    pub fn command(&self, args: &[&str]) -> Command {
+        let mut command = longspan(args);
+        command.env("LONGSPAN_DATA_DIR", self.data.path());
+        command
+    }
+
+    /// Runs one; gives its exit code, stdout, stderr.
     pub fn run(&self, args: &[&str]) -> (i32, String, String) {
-        let output = Command::new(binary())
-            .args(args)
-            .env("LONGSPAN_DATA_DIR", self.data.path())
-            .stdin(Stdio::null())
-            .output()
-            .expect("longspan runs");
-        (
-            output.status.code().unwrap_or(-1),
-            String::from_utf8_lossy(&output.stdout).into_owned(),
-            String::from_utf8_lossy(&output.stderr).into_owned(),
-        )
+        process::run(&mut self.command(args))
+    }
+
+    /// Runs one that must succeed; gives its stdout.
+    #[track_caller]
+    pub fn run_ok(&self, args: &[&str]) -> String {
+        stdout_of(&mut self.command(args))
+    }
+
+    /// The same with arguments that are separated by spaces.
+    #[track_caller]
+    pub fn run_line(&self, line: &str) -> String {
+        self.run_ok(&Vec::from_iter(line.split(' ')))
     }
 
     /// The room as an edge tells it.
@@ -244,7 +252,7 @@ impl Drop for Backbone {
     fn drop(&mut self) {
         if self.process.is_running() {
             self.process.signal("TERM");
-            self.process.wait(Duration::from_secs(15));
+            self.process.wait_within(STOP_DEADLINE);
         }
     }
 }

@@ -1,20 +1,13 @@
 //! Runs `longspan bench`, and reads its report.
 
-use std::process::Command;
-
+use longspan_tests::process::stdout_of;
 use serde_json::Value;
 
-use super::command::binary;
+use super::command::longspan;
 
 pub fn bench(args: &str) -> Value {
-    let output = Command::new(binary())
-        .args(["bench", "-o", "json"])
-        .args(args.split(' '))
-        .output()
-        .expect("longspan runs");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "bench {args}: {errors}");
-    let report: Value = serde_json::from_slice(&output.stdout).expect("one JSON object");
+    let output = stdout_of(longspan(&["bench", "-o", "json"]).args(args.split(' ')));
+    let report: Value = serde_json::from_str(&output).expect("one JSON object");
     for key in ["command", "machine", "seed"] {
         assert!(!report[key].is_null(), "no {key} in {report}");
     }

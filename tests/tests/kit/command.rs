@@ -5,6 +5,9 @@ use std::{
     process::{Command, Stdio},
 };
 
+use longspan_tests::process;
+use serde_json::Value;
+
 /// The binary that was built beside this test.
 pub fn binary() -> PathBuf {
     let exe = std::env::current_exe().expect("a path");
@@ -23,4 +26,12 @@ pub fn longspan(args: &[&str]) -> Command {
     });
     command.args(args).stdin(Stdio::null());
     command
+}
+
+/// Runs a command with `-o json`. The error is its standard error.
+pub fn json_or_errors(command: &mut Command) -> Result<Value, String> {
+    match process::run(command) {
+        (0, output, _) => Ok(serde_json::from_str(&output).expect("JSON")),
+        (_, _, errors) => Err(errors),
+    }
 }

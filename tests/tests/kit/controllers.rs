@@ -4,13 +4,12 @@ use std::{
     net::SocketAddr,
     path::Path,
     process::{Command, Stdio},
-    time::{Duration, Instant},
 };
 
-use longspan_tests::free_address;
+use longspan_tests::{etcd::Etcd, eventually_blocking, free_address, http, process::Process};
 use serde_json::Value;
 
-use super::{backbone::Backbone, command::binary, etcd::Etcd, http, process::Process};
+use super::{backbone::Backbone, command::binary};
 
 pub const TOKEN: &str = "0123456789abcdef";
 
@@ -86,11 +85,9 @@ pub fn start_with(
         .collect();
     std::thread::scope(|scope| {
         let begun = scope.spawn(|| {
-            let deadline = Instant::now() + Duration::from_secs(60);
-            while !etcd.keys().iter().any(|key| key.ends_with("/election")) {
-                assert!(Instant::now() < deadline, "nobody leads within a minute");
-                std::thread::park_timeout(Duration::from_millis(50));
-            }
+            eventually_blocking("a leader", || {
+                etcd.keys().iter().any(|key| key.ends_with("/election"))
+            });
             others
                 .iter()
                 .map(|it| it.start(folder, &etcd.client, env))

@@ -2,18 +2,14 @@
 
 use std::{
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use longspan_tests::{eventually, http, within};
 use tokio::task::JoinHandle;
-
-use super::http;
-
-/// Longer than any wait of these tests.
-const BOUND: Duration = Duration::from_secs(120);
 
 /// One tag, as far as the tests look at it.
 #[derive(Debug, Clone)]
@@ -91,16 +87,11 @@ pub struct Viewer {
 impl Viewer {
     /// Opens `url`; the error holds the status and body of a refusal.
     pub async fn open(url: &str) -> Result<Viewer, String> {
-        let response = http::open(url, None).await?;
+        let response = http::Request::new("GET", url).open().await?;
         let status = response.status();
         if !status.is_success() {
-            let body = response
-                .into_body()
-                .collect()
-                .await
-                .map_err(|e| e.to_string())?
-                .to_bytes();
-            return Err(format!("{status}: {}", String::from_utf8_lossy(&body)));
+            let refusal = http::Answer::read(response).await?;
+            return Err(format!("{status}: {}", refusal.text()));
         }
         Ok(Viewer {
             body: response.into_body(),
@@ -108,16 +99,22 @@ impl Viewer {
         })
     }
 
-    /// The next tag; None at the end, or if nothing comes for `bound`.
-    pub async fn next(&mut self, bound: Duration) -> Option<Tag> {
+    /// Opens `url` as soon as the edge serves it.
+    pub async fn once_live(url: &str) -> Viewer {
+        eventually(url, async || Viewer::open(url).await).await
+    }
+
+    /// The next tag; None at the end.
+    pub async fn next(&mut self) -> Option<Tag> {
+        within("an FLV tag", self.read()).await
+    }
+
+    async fn read(&mut self) -> Option<Tag> {
         loop {
             if let Some(tag) = self.parser.next() {
                 return Some(tag);
             }
-            let frame = tokio::time::timeout(bound, self.body.frame())
-                .await
-                .ok()??
-                .ok()?;
+            let frame = self.body.frame().await?.ok()?;
             if let Ok(data) = frame.into_data() {
                 self.parser.push(&data);
             }
@@ -125,9 +122,9 @@ impl Viewer {
     }
 
     /// The next picture (no configuration).
-    pub async fn next_video(&mut self, bound: Duration) -> Option<Tag> {
+    pub async fn next_video(&mut self) -> Option<Tag> {
         loop {
-            let tag = self.next(bound).await?;
+            let tag = self.next().await?;
             if tag.is_picture() {
                 return Some(tag);
             }
@@ -139,7 +136,7 @@ impl Viewer {
         let tags = Arc::new(Mutex::new(Vec::new()));
         let kept = tags.clone();
         let task = tokio::spawn(async move {
-            while let Some(tag) = self.next(BOUND).await {
+            while let Some(tag) = self.read().await {
                 kept.lock().expect("nobody panics with it").push(tag);
             }
         });
@@ -189,8 +186,8 @@ pub async fn runs_on(viewer: &mut Viewer, ms: u32) {
         .last()
         .is_none_or(|last| last.timestamp < frames[0].timestamp + ms)
     {
-        let next = tokio::time::timeout(BOUND / 2, viewer.next_video(BOUND)).await;
-        frames.push(next.expect("a frame").expect("the viewer stays"));
+        let next = within("a frame", viewer.next_video()).await;
+        frames.push(next.expect("the viewer stays"));
     }
     assert_intact(&frames, 70);
 }

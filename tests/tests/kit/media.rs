@@ -11,10 +11,9 @@ use std::{
     thread::JoinHandle,
 };
 
-use super::{
-    flv::{Parser, Tag, may_follow_a_gap},
-    process::Process,
-};
+use longspan_tests::process::{self, Process, stdout_of};
+
+use super::flv::{Parser, Tag, may_follow_a_gap};
 
 pub fn ffmpeg() -> Command {
     let mut command = Command::new("ffmpeg");
@@ -78,11 +77,7 @@ pub fn clip(video: &str, sample_rate: u32, options: &str) -> PathBuf {
     lock.lock().expect("the lock");
     if !file.exists() {
         let partial = file.with_extension("partial");
-        let status = ffmpeg()
-            .args(arguments.split_whitespace())
-            .arg(&partial)
-            .status();
-        assert!(status.expect("ffmpeg runs").success(), "{arguments}");
+        stdout_of(ffmpeg().args(arguments.split_whitespace()).arg(&partial));
         std::fs::rename(partial, &file).expect("the clip");
     }
     file
@@ -234,10 +229,8 @@ pub fn decode(url: &str, pictures: u32) -> (usize, usize, String) {
         .args(["-frames:v", &pictures.to_string()])
         .args(["-frames:a", &pictures.to_string()])
         .args(["-f", "framecrc", "-"]);
-    let output = command.output().expect("ffmpeg runs");
-    let text = String::from_utf8_lossy(&output.stdout);
+    let (_, text, complaints) = process::run(&mut command);
     let of = |stream: &str| text.lines().filter(|line| line.starts_with(stream)).count();
-    let complaints = String::from_utf8_lossy(&output.stderr).into_owned();
     (of("0,"), of("1,"), complaints)
 }
 

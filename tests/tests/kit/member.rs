@@ -1,20 +1,13 @@
 //! A member of a room, on its WebSocket.
 
-use std::time::Duration;
-
-use futures_util::{SinkExt, StreamExt};
+use futures_util::SinkExt;
+use longspan_tests::websocket::{self, WebSocket};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
-use tokio_tungstenite::{
-    MaybeTlsStream, WebSocketStream, connect_async,
-    tungstenite::{Error, Message, client::IntoClientRequest},
-};
-
-const BOUND: Duration = Duration::from_secs(60);
+use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// A member's connection.
 pub struct Member {
-    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    socket: WebSocket,
     pub welcome: Value,
     /// The newest place.
     pub seq: u64,
@@ -56,12 +49,9 @@ impl Member {
 
     /// Connects, and says nothing yet.
     pub async fn connect(http: &str, room: &str) -> Option<Member> {
-        let url = format!("{}/rooms/{room}/messages", http.replacen("http", "ws", 1));
-        let mut request = url.into_client_request().ok()?;
-        request
-            .headers_mut()
-            .insert("sec-websocket-protocol", "longspan.v1+json".parse().ok()?);
-        let (socket, _) = connect_async(request).await.ok()?;
+        let url = format!("{http}/rooms/{room}/messages");
+        let protocol = [(websocket::PROTOCOL, "longspan.v1+json")];
+        let socket = WebSocket::connect(&url, &protocol).await.ok()?;
         Some(Member {
             socket,
             welcome: Value::Null,
@@ -81,7 +71,7 @@ impl Member {
 
     /// Sends anything; the edge may refuse to take it to its end.
     pub async fn try_send(&mut self, message: Message) -> Result<(), Error> {
-        self.socket.send(message).await
+        self.socket.stream.send(message).await
     }
 
     /// The next message; None when the edge closed.
@@ -93,21 +83,10 @@ impl Member {
     /// what is said of presence; places without a hole include it.
     pub async fn next_or_close(&mut self) -> Result<Value, Option<u16>> {
         loop {
-            let message = tokio::time::timeout(BOUND, self.socket.next())
-                .await
-                .expect("a message in time");
-            match message {
-                Some(Ok(Message::Text(text))) => {
-                    let message = serde_json::from_str(&text).expect("JSON");
-                    if let Some(message) = self.look(message) {
-                        return Ok(message);
-                    }
-                }
-                Some(Ok(Message::Close(frame))) => {
-                    return Err(frame.map(|frame| frame.code.into()));
-                }
-                Some(Ok(_)) => {}
-                Some(Err(_)) | None => return Err(None),
+            let message = self.socket.receive().await;
+            let message = message.map_err(|close| close.map(|(code, _)| code))?;
+            if let Some(message) = self.look(message) {
+                return Ok(message);
             }
         }
     }

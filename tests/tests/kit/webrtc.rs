@@ -1,6 +1,8 @@
 //! What tests of WebRTC need, with or without a browser.
 
-use super::{backbone::Region, http, media, process::Process};
+use longspan_tests::{http, process::Process};
+
+use super::{backbone::Region, media};
 
 /// How often an edge has refused something for this reason.
 pub async fn rejected(edge: &Region, reason: &str) -> usize {

@@ -1,5 +1,6 @@
 //! Every command and flag, as `--help` lists them, and every configuration key.
 
+use longspan_tests::process::stdout_of;
 use serde_json::Value;
 
 use super::list::{List, Names};
@@ -41,9 +42,7 @@ fn every_listed_configuration_key_is_there() {
 }
 
 fn run(args: &[&str]) -> String {
-    let output = longspan(args).output().expect("longspan runs");
-    assert!(output.status.success(), "{args:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    stdout_of(&mut longspan(args))
 }
 
 /// A command's flags and arguments, and the values that they take.

@@ -1,18 +1,10 @@
 //! The WebSocket protocol: messages with their fields, as a member says and hears them.
 
-use std::time::Duration;
-
-use futures_util::{SinkExt, StreamExt};
+use longspan_tests::websocket::{self, WebSocket};
 use serde_json::{Value, json};
-use tokio::{net::TcpStream, time::timeout};
-use tokio_tungstenite::{
-    MaybeTlsStream, WebSocketStream, connect_async,
-    tungstenite::{Message, client::IntoClientRequest},
-};
 
 use super::{fields, list::Names};
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// So far behind, a member with `?skips=1` is spared state that was written again.
 const WRITTEN: u64 = 180;
 /// The subprotocol in text.
@@ -100,20 +92,15 @@ pub fn with(mut message: Value, more: Value) -> Value {
 
 /// A member's connection, and what was said and heard on it.
 pub struct Socket {
-    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    socket: WebSocket,
     found: Names,
 }
 
 impl Socket {
     pub async fn open(url: &str, protocol: &str) -> Socket {
-        let mut request = url.into_client_request().expect("a request");
-        let value = protocol.parse().expect("a header's value");
-        request
-            .headers_mut()
-            .insert("sec-websocket-protocol", value);
-        let (socket, response) = connect_async(request).await.expect("the edge answers");
-        let chosen = &response.headers()["sec-websocket-protocol"];
-        let chosen = format!("subprotocol {}", chosen.to_str().expect("text"));
+        let socket = WebSocket::connect(url, &[(websocket::PROTOCOL, protocol)]).await;
+        let socket = socket.expect("the edge answers");
+        let chosen = format!("subprotocol {}", socket.protocol.as_ref().unwrap());
         Socket {
             socket,
             found: Names::from([chosen]),
@@ -121,8 +108,7 @@ impl Socket {
     }
 
     pub async fn send(&mut self, message: &Value) {
-        let sent = self.socket.send(Message::text(message.to_string())).await;
-        sent.expect("the edge listens");
+        self.socket.send(message).await;
     }
 
     /// Says something that is understood: an edge refuses fields that it does not know.
@@ -149,15 +135,9 @@ impl Socket {
 
     /// The next message.
     pub async fn next(&mut self) -> Value {
-        loop {
-            let next = timeout(PATIENCE, self.socket.next()).await;
-            let next = next.expect("a message in time").expect("the edge stays");
-            if let Message::Text(text) = next.expect("a message") {
-                let message = serde_json::from_str(&text).expect("JSON");
-                record("edge", &message, &mut self.found);
-                return message;
-            }
-        }
+        let message = self.socket.receive().await.expect("the edge stays");
+        record("edge", &message, &mut self.found);
+        message
     }
 }
 

@@ -2,10 +2,8 @@
 
 use std::fs;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::{Method, Request, StatusCode};
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use hyper::{Method, StatusCode};
+use longspan_tests::http;
 use serde_json::Value;
 
 use super::list::{List, Names};
@@ -214,20 +212,14 @@ fn described(document: &Value) -> Names {
 
 /// The status, and the slug of an error. Other bodies are not read: some are endless.
 async fn ask(method: Method, url: &str, token: Option<&str>) -> (StatusCode, Value) {
-    let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
     let body = if method == Method::POST { "{" } else { "" };
-    let mut request = Request::builder().method(method).uri(url);
-    if let Some(token) = token {
-        request = request.header("authorization", format!("Bearer {token}"));
-    }
-    let request = request.body(Full::from(body)).expect("a request");
-    let response = client.request(request).await;
-    let response = response.unwrap_or_else(|e| panic!("{url}: {e}"));
+    let request = http::Request::new(method.as_str(), url).bearer(token);
+    let response = request.body(body).open().await.expect("a response");
     let status = response.status();
     if !status.is_client_error() {
         return (status, Value::Null);
     }
-    let body = response.into_body().collect().await.expect("a body");
-    let error: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
+    let answer = http::Answer::read(response).await.expect("a body");
+    let error: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     (status, error["error"].clone())
 }

@@ -1,11 +1,16 @@
 //! Calls along a path.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use longspan_proto::ids::{Generation, NodeId};
 use longspan_relay::node::{CallError, CallOpen, CallStatus, Handle, Verb};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, within};
 
-use super::world::{PATIENCE, World, id, room, soon};
+use super::world::{World, id, room};
+
+/// A call without a reply is repeated after this time.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 pub fn open(verb: Verb) -> CallOpen {
     CallOpen {
@@ -39,7 +44,7 @@ pub fn echo(handle: &Handle) {
 }
 
 async fn talks(world: &World, from: &str, to: NodeId) {
-    let mut call = soon(
+    let mut call = within(
         "the reply",
         world.handle(from).call(&to, open(Verb::Publish)),
     )
@@ -48,11 +53,11 @@ async fn talks(world: &World, from: &str, to: NodeId) {
     for len in [0, 1, 1_000, 500_000] {
         let message = Bytes::from(vec![len as u8; len]);
         call.send(message.clone()).await.unwrap();
-        let back = soon("the echo", call.recv()).await.unwrap().unwrap();
+        let back = within("the echo", call.recv()).await.unwrap().unwrap();
         assert_eq!(back, [&message[..], &message[..]].concat());
     }
     call.finish();
-    assert_eq!(soon("the end", call.recv()).await, Ok(None));
+    assert_eq!(within("the end", call.recv()).await, Ok(None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,7 +76,7 @@ async fn the_callee_sees_the_caller_and_the_path() {
     let mut calls = world.handle("c").serve(Verb::State);
     let asked = world.handle("a").clone();
     let caller = tokio::spawn(async move { asked.call(&id("c"), open(Verb::State)).await });
-    let call = soon("the call", calls.recv()).await.unwrap();
+    let call = within("the call", calls.recv()).await.unwrap();
     assert_eq!(call.open().crossed, [id("a"), id("b")]);
     assert!(call.open().path.is_empty());
     assert_eq!(call.open().room, room());
@@ -79,7 +84,7 @@ async fn the_callee_sees_the_caller_and_the_path() {
     assert_eq!(call.open().ticket, "ticket");
     call.refuse(CallStatus::StaleGeneration, "it is 5 by now")
         .await;
-    match soon("the answer", caller).await.unwrap() {
+    match within("the answer", caller).await.unwrap() {
         Err(CallError::Refused {
             status, message, ..
         }) => {
@@ -92,7 +97,7 @@ async fn the_callee_sees_the_caller_and_the_path() {
 }
 
 async fn refused(handle: &Handle, to: &str, verb: Verb) -> String {
-    match soon("the answer", handle.call(&id(to), open(verb))).await {
+    match within("the answer", handle.call(&id(to), open(verb))).await {
         Err(error) => error.to_string(),
         Ok(_) => panic!("it should be refused"),
     }
@@ -122,10 +127,7 @@ async fn refusals_say_why() {
     });
     let busy = loop {
         // The second one of the two is refused.
-        let text = tokio::time::timeout(
-            std::time::Duration::from_millis(200),
-            refused(&a, "c", Verb::Publish),
-        );
+        let text = tokio::time::timeout(RETRY_INTERVAL, refused(&a, "c", Verb::Publish));
         if let Ok(text) = text.await {
             break text;
         }
@@ -153,19 +155,19 @@ async fn a_caller_that_hangs_up_is_noticed_at_the_far_end() {
         let mut call = a.call(&id("c"), open(Verb::Publish)).await.unwrap();
         call.send(Bytes::from_static(b"bye")).await.unwrap();
     });
-    let mut call = soon("the call", calls.recv())
+    let mut call = within("the call", calls.recv())
         .await
         .unwrap()
         .accept()
         .await
         .unwrap();
-    assert_eq!(soon("a word", call.recv()).await, Ok(Some("bye".into())));
+    assert_eq!(within("a word", call.recv()).await, Ok(Some("bye".into())));
     caller.await.unwrap();
-    assert_eq!(soon("the end", call.recv()).await, Ok(None));
+    assert_eq!(within("the end", call.recv()).await, Ok(None));
     // On the way down a failing send shows the same.
     let mut told = Ok(());
     while told.is_ok() {
-        told = soon("the stop", call.send(vec![0; 100_000].into())).await;
+        told = within("the stop", call.send(vec![0; 100_000].into())).await;
     }
 }
 
@@ -194,7 +196,7 @@ async fn thousands_of_calls_are_open_at_once() {
     let mut held = Vec::new();
     for n in 1..=2_500 {
         let calling = world.handle("edge-1").call(&b, open(Verb::Publish));
-        let call = soon("the reply", calling).await;
+        let call = within("the reply", calling).await;
         held.push(call.unwrap_or_else(|why| panic!("call {n}: {why}")));
     }
 }
@@ -216,7 +218,7 @@ async fn links_with_calls_are_probed_as_active_ones() {
     assert!(idle("a", "b") && idle("b", "c") && idle("c", "d"));
     let c = id("c");
     let calling = world.handle("a").call(&c, open(Verb::Publish));
-    let mut call = soon("the reply", calling).await.unwrap();
+    let mut call = within("the reply", calling).await.unwrap();
     let carries = |a, b| needs(&world, a, b) == ["carrying", "carrying"];
     let talk = async {
         loop {
@@ -227,9 +229,9 @@ async fn links_with_calls_are_probed_as_active_ones() {
             }
         }
     };
-    soon("both links carry", talk).await;
+    within("both links carry", talk).await;
     assert!(idle("c", "d"), "nothing crosses it");
-    eventually("they are idle again", PATIENCE, async || {
+    eventually("they are idle again", async || {
         idle("a", "b") && idle("b", "c")
     })
     .await;

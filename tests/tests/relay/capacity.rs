@@ -7,7 +7,7 @@ use longspan_relay::quic::limits;
 use longspan_tests::eventually;
 use tokio::time::interval;
 
-use super::world::{PATIENCE, World, counted, frame, id, metrics, track};
+use super::world::{World, counted, frame, id, metrics, track};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_is_bounded_by_the_capacity_in_the_table() {
@@ -46,7 +46,7 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
         let (capacity, window) = capacity_and_window();
         capacity == limits::LINK_CAPACITY && window > limits::INITIAL_WINDOW
     };
-    eventually("the usual capacity counts", PATIENCE, async || usual()).await;
+    eventually("the usual capacity counts", async || usual()).await;
 
     const SAID: u64 = 1_000_000;
     world.tell_with(&names, |name, routes| {
@@ -59,20 +59,17 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
         let (capacity, window) = capacity_and_window();
         capacity == SAID && window < limits::INITIAL_WINDOW
     };
-    eventually("the running connection is bounded", PATIENCE, async || {
-        narrow()
-    })
-    .await;
+    eventually("the running connection is bounded", async || narrow()).await;
 
     // Its track needs twice as much. Once that is measured, further video is refused.
     let refused = "longspan_rejected_total{reason=\"subscription_over_capacity\"}";
-    eventually("the link is overloaded", PATIENCE, async || {
+    eventually("the link is overloaded", async || {
         let peer = world.nodes["b"].peer("a").expect("it is connected");
         peer["sending"]["state"] == "congested"
     })
     .await;
     let mut viewers = Vec::new();
-    eventually(refused, PATIENCE, async || {
+    eventually(refused, async || {
         // One that is admitted before the load is known gets a track of its own.
         let name = format!("screen-{}", viewers.len());
         let publisher = world.handle("b").publish(track(&name));
@@ -84,8 +81,5 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
     .await;
 
     world.tell(&names);
-    eventually("the usual capacity counts again", PATIENCE, async || {
-        usual()
-    })
-    .await;
+    eventually("the usual capacity counts again", async || usual()).await;
 }

@@ -7,9 +7,9 @@ use longspan_proto::{
     wire::{EndReason, Start},
 };
 use longspan_relay::{forward::LocalEvent, node::Subscription};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, within};
 
-use super::world::{PATIENCE, World, counted, frame, id, metrics, next, soon, track};
+use super::world::{World, counted, frame, id, metrics, next, track};
 
 /// Frame sizes of a group: empty, small, several packets, the largest.
 const SIZES: [usize; 8] = [90_000, 0, 1, 1_200, 5_000, 17, 1 << 20, 300];
@@ -66,7 +66,7 @@ async fn delivers(names: &[&'static str]) {
             .handle(last)
             .subscribe(track("video"), id(first), start, Duration::ZERO);
     let path: Vec<_> = names.iter().map(|name| id(name)).collect();
-    match soon("the confirmation", subscription.next()).await {
+    match within("the confirmation", subscription.next()).await {
         Some(LocalEvent::Path(confirmed)) => assert_eq!(confirmed, path),
         other => panic!("the path was expected: {other:?}"),
     }
@@ -84,7 +84,7 @@ async fn delivers(names: &[&'static str]) {
         LocalEvent::End { reason, .. } => assert_eq!(reason, EndReason::Finished),
         other => panic!("the end was expected: {other:?}"),
     }
-    assert!(soon("the end", subscription.next()).await.is_none());
+    assert!(within("the end", subscription.next()).await.is_none());
     assert!(counted("longspan_frames_forwarded_total") >= (groups * SIZES.len() as u64) as f64);
 }
 
@@ -130,7 +130,7 @@ async fn a_subscriber_that_does_not_read_loses_old_groups_and_delays_no_other() 
             .subscribe(track("video"), id("a"), Start::Latest, Duration::ZERO)
     };
     let (mut slow, mut quick) = (subscribe("c"), subscribe("c"));
-    eventually("both are confirmed", PATIENCE, async || {
+    eventually("both are confirmed", async || {
         world.handle("b").debug()["tracks"][0]["receivers"] == 1
     })
     .await;

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use longspan_proto::{
     RETRY_METADATA,
-    control::{self, from_node, nodes_server, to_node},
+    control::{self, from_node, to_node},
     directory::{Entry, Snapshot, hash_of},
     ids::Net,
     wire::Start,
@@ -13,25 +13,25 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{ClaimError, Config, Node},
 };
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{
+    controller::{Controller, Session},
+    eventually, free_address,
+    nodes::Ca,
+    within,
+};
 use longspan_topology::{
     encoding,
     routes::{Hop, Path, Routes, Version},
 };
-use tokio::net::TcpListener;
-use tokio_stream::wrappers::TcpListenerStream;
 
-use super::{
-    controller::{Controller, Follower, Seen},
-    world::{Ca, PATIENCE, Running, config, frame, id, next, room, soon, track},
-};
+use super::world::{Running, config, frame, id, next, room, track};
 
 pub fn free() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))
 }
 
 fn node(controller: SocketAddr) -> Config {
-    let mut config = config("a", Ca::new().identity("a"));
+    let mut config = config("a", Ca::default().identity("a"));
     config.controllers = vec![format!("http://{controller}")];
     config
 }
@@ -83,15 +83,15 @@ fn change(from: &Routes, to: &Routes) -> to_node::Message {
     to_node::Message::Table(encoding::encode_change(from, to))
 }
 
-async fn nacked(seen: &mut Seen) -> String {
-    match seen.word().await {
+async fn nacked(seen: &mut Session) -> String {
+    match seen.receive().await {
         from_node::Message::TableNack(nack) => nack.reason,
         other => panic!("a NACK was expected: {other:?}"),
     }
 }
 
-async fn acked(seen: &mut Seen, n: u64) {
-    match seen.word().await {
+async fn acked(seen: &mut Session, n: u64) {
+    match seen.receive().await {
         from_node::Message::TableAck(ack) => assert_eq!(ack.version.unwrap().n, n),
         other => panic!("an ACK was expected: {other:?}"),
     }
@@ -100,7 +100,7 @@ async fn acked(seen: &mut Seen, n: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     let dir = tempfile::tempdir().unwrap();
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let mut config = node(controller.address);
     config.data_dir = Some(dir.path().into());
     let running = Running::start(config.clone()).await;
@@ -110,29 +110,26 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     assert_eq!((told.id.as_str(), join.session), ("a", 0));
     assert_eq!(told.quic_addresses, [running.handle.address().to_string()]);
 
-    seen.say(directory(&["a", "b", "c"])).await;
-    seen.say(table(2, &["b", "c"])).await;
+    seen.send(directory(&["a", "b", "c"])).await;
+    seen.send(table(2, &["b", "c"])).await;
     acked(&mut seen, 2).await;
     let ways = || running.handle.paths(&id("c"));
-    eventually("the table is used", PATIENCE, async || {
-        ways() == [[id("b"), id("c")]]
-    })
-    .await;
+    eventually("the table is used", async || ways() == [[id("b"), id("c")]]).await;
     assert_eq!(running.handle.ready(), Ok(()));
 
-    seen.say(table(1, &["c"])).await;
+    seen.send(table(1, &["c"])).await;
     assert!(nacked(&mut seen).await.contains("older"));
-    seen.say(table(3, &["x", "c"])).await;
+    seen.send(table(3, &["x", "c"])).await;
     assert_eq!(
         nacked(&mut seen).await,
         "the path to c refers to x, which is not in the directory"
     );
-    seen.say(table(3, &["b", "a", "c"])).await;
+    seen.send(table(3, &["b", "a", "c"])).await;
     assert_eq!(nacked(&mut seen).await, "the path to c crosses a twice");
     let held = routes(2, &["b", "c"]);
-    seen.say(change(&routes(1, &["c"]), &routes(3, &["c"])))
+    seen.send(change(&routes(1, &["c"]), &routes(3, &["c"])))
         .await;
-    match seen.word().await {
+    match seen.receive().await {
         from_node::Message::TableNack(nack) => {
             assert!(nack.send_whole, "{}", nack.reason);
             assert!(
@@ -145,19 +142,16 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     }
     let mut last = routes(4, &["c"]);
     last.capacities = [((id("c"), Net::internet()), 0)].into();
-    seen.say(change(&held, &last)).await;
+    seen.send(change(&held, &last)).await;
     assert_eq!(
         nacked(&mut seen).await,
         "the link to c over internet has zero capacity"
     );
     assert_eq!(ways(), [[id("b"), id("c")]], "the held one stays");
     last.capacities = [((id("c"), Net::internet()), 20_000_000)].into();
-    seen.say(change(&held, &last)).await;
+    seen.send(change(&held, &last)).await;
     acked(&mut seen, 4).await;
-    eventually("the change is used", PATIENCE, async || {
-        ways() == [[id("c")]]
-    })
-    .await;
+    eventually("the change is used", async || ways() == [[id("c")]]).await;
 
     // After a restart without a controller directory and table are as before.
     controller.kill().await;
@@ -168,7 +162,7 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
     drop(again);
 
     // The next controller learns which table the node uses.
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     config.controllers = vec![format!("http://{}", controller.address)];
     let _running = Running::start(config).await;
     let join = controller.session().await.welcome(7).await;
@@ -181,14 +175,14 @@ async fn tables_are_accepted_or_refused_and_the_last_good_one_is_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_returning_controller_gets_the_whole_state() {
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let running = Running::start(node(controller.address)).await;
     let watch = running.handle.watch_room(room());
     let again = running.handle.watch_room(room());
     watch.set_counts(2, 1);
     let mut seen = controller.session().await;
     seen.welcome(7).await;
-    match seen.word().await {
+    match seen.receive().await {
         from_node::Message::WatchRoom(word) => {
             assert_eq!(
                 (word.room.as_str(), word.viewers, word.members),
@@ -198,7 +192,7 @@ async fn a_returning_controller_gets_the_whole_state() {
         other => panic!("a watch was expected: {other:?}"),
     }
     let mut state = watch.state();
-    seen.say(to_node::Message::Room(control::RoomState {
+    seen.send(to_node::Message::Room(control::RoomState {
         tenant: "default".into(),
         room: "math".into(),
         revision: 9,
@@ -213,17 +207,17 @@ async fn a_returning_controller_gets_the_whole_state() {
         ..control::RoomState::default()
     }))
     .await;
-    soon("the room", state.changed()).await.unwrap();
+    within("the room", state.changed()).await.unwrap();
 
     drop(seen);
     let address = controller.kill().await;
-    let mut controller = Controller::start(address).await;
+    let mut controller = Controller::manual_on(address.port(), Default::default());
     let mut seen = controller.session().await;
     let join = seen.welcome(7).await;
     assert_eq!(join.session, 7, "the session is the node's");
     assert_eq!((join.highest_generation, join.highest_revision), (12, 9));
     assert!(matches!(
-        seen.word().await,
+        seen.receive().await,
         from_node::Message::WatchRoom(_)
     ));
     assert_eq!(
@@ -233,12 +227,12 @@ async fn a_returning_controller_gets_the_whole_state() {
     );
 
     again.set_counts(1, 0);
-    match seen.word().await {
+    match seen.receive().await {
         from_node::Message::WatchRoom(word) => assert_eq!(word.viewers, 3),
         other => panic!("counts were expected: {other:?}"),
     }
     drop((watch, again));
-    match seen.word().await {
+    match seen.receive().await {
         from_node::Message::UnwatchRoom(word) => assert_eq!(word.room, "math"),
         other => panic!("an unwatch was expected: {other:?}"),
     }
@@ -246,47 +240,46 @@ async fn a_returning_controller_gets_the_whole_state() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_session_is_kept_alive() {
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let _running = Running::start(node(controller.address)).await;
     let mut seen = controller.session().await;
     seen.welcome(7).await;
     for _ in 0..3 {
         let heartbeat = async {
             loop {
-                let word = seen.words.message().await.unwrap().unwrap();
+                let word = seen.received.message().await.unwrap().unwrap();
                 if let Some(from_node::Message::Heartbeat(_)) = word.message {
                     return;
                 }
             }
         };
-        soon("a heartbeat", heartbeat).await;
+        within("a heartbeat", heartbeat).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn claims_are_granted_held_refused_or_unavailable() {
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let running = Running::start(node(controller.address)).await;
     let mut seen = controller.session().await;
     seen.welcome(7).await;
     let stream = longspan_proto::ids::Stream::new("screen").unwrap();
     let claim = async |identity: &str| {
-        tokio::time::timeout(PATIENCE, running.handle.claim(&room(), &stream, identity))
-            .await
-            .unwrap()
+        within("a claim", running.handle.claim(&room(), &stream, identity)).await
     };
     let granted = claim("teacher").await.unwrap();
-    assert_eq!((granted.generation.0, granted.hls_base), (3, 40));
+    assert_eq!((granted.generation.0, granted.hls_base), (1, 1_000));
     assert_eq!(
         claim("late").await,
         Err(ClaimError::Held {
-            message: "teacher holds it".into()
+            message: "screen is published by another identity".into()
         })
     );
+    controller.deny("stranger");
     assert_eq!(
         claim("stranger").await,
         Err(ClaimError::Refused {
-            message: "who is that?".into()
+            message: "unknown identity".into()
         })
     );
     running
@@ -294,9 +287,10 @@ async fn claims_are_granted_held_refused_or_unavailable() {
         .release(&room(), &stream, granted.generation)
         .await
         .unwrap();
+    claim("late").await.expect("that generation was released");
     drop(seen);
     controller.kill().await;
-    eventually("the loss is noticed", PATIENCE, async || {
+    eventually("the loss is noticed", async || {
         running.handle.debug()["controller"].is_string()
     })
     .await;
@@ -308,7 +302,7 @@ async fn claims_are_granted_held_refused_or_unavailable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_claim_waits_longer_for_a_leader_than_other_requests() {
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let running = Running::start(node(controller.address)).await;
     let mut seen = controller.session().await;
     let (room, stream) = (room(), longspan_proto::ids::Stream::new("screen").unwrap());
@@ -317,43 +311,43 @@ async fn a_claim_waits_longer_for_a_leader_than_other_requests() {
         assert!(matches!(other.await, Err(ClaimError::Unavailable(_))));
         seen.welcome(7).await;
     });
-    assert_eq!(claimed.unwrap().generation.0, 3);
+    assert_eq!(claimed.unwrap().generation.0, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_finds_controllers_that_replaced_all_it_knew() {
     let data = tempfile::tempdir().unwrap();
-    let mut first = Controller::start(free()).await;
-    let mut second = Controller::start(free()).await;
+    let mut first = Controller::manual();
+    let mut second = Controller::manual();
     let mut config = node(first.address);
     config.data_dir = Some(data.path().to_owned());
     let running = Running::start(config.clone()).await;
     let mut seen = first.session().await;
     seen.welcome(7).await;
     let others = vec![format!("http://{}", second.address)];
-    seen.say(to_node::Message::Directory(control::Directory {
+    seen.send(to_node::Message::Directory(control::Directory {
         controllers: others,
         ..control::Directory::default()
     }))
     .await;
-    eventually("it knows both", PATIENCE, async || {
+    eventually("it knows both", async || {
         running.handle.controllers().len() == 2
     })
     .await;
     drop(seen);
     first.kill().await;
     second.session().await.welcome(7).await;
-    soon("the end", running.stop()).await;
+    within("the end", running.stop()).await;
 
     // Its configuration still names the first one only.
     let running = Running::start(config).await;
     second.session().await.welcome(7).await;
-    soon("the end", running.stop()).await;
+    within("the end", running.stop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_applies_changes_of_the_directory_or_joins_again_without_one() {
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let running = Running::start(node(controller.address)).await;
     let url = format!("http://{}", controller.address);
     let version = |digest, controllers| control::Directory {
@@ -373,24 +367,24 @@ async fn a_node_applies_changes_of_the_directory_or_joins_again_without_one() {
     };
     let mut seen = controller.session().await;
     assert_eq!(seen.welcome(7).await.directory, 0);
-    seen.say(to_node::Message::Directory(version(1, Vec::new())))
+    seen.send(to_node::Message::Directory(version(1, Vec::new())))
         .await;
-    seen.say(change(1)).await;
-    eventually("it has applied the change", PATIENCE, async || {
+    seen.send(change(1)).await;
+    eventually("it has applied the change", async || {
         running.handle.controllers().len() == 2
     })
     .await;
     drop(seen);
     let mut seen = controller.session().await;
     assert_eq!(seen.welcome(7).await.directory, 2);
-    seen.say(change(1)).await;
+    seen.send(change(1)).await;
     assert_eq!(controller.session().await.welcome(7).await.directory, 0);
-    soon("the end", running.stop()).await;
+    within("the end", running.stop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_not_admitted_asks_again_on_the_same_connection_with_what_it_holds() {
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let running = Running::start(node(controller.address)).await;
     let _watch = running.handle.watch_room(room());
     let mut seen = controller.session().await;
@@ -400,18 +394,18 @@ async fn a_node_that_is_not_admitted_asks_again_on_the_same_connection_with_what
     };
     let entries = whole.nodes.iter().cloned().map(Entry::new).collect();
     let mut encoded = Snapshot::new(entries, Default::default()).encoded();
-    seen.say(to_node::Message::DirectoryPart(encoded.split_to(20)))
+    seen.send(to_node::Message::DirectoryPart(encoded.split_to(20)))
         .await;
-    seen.say(to_node::Message::EncodedDirectory(encoded)).await;
-    seen.say(to_node::Message::Room(control::RoomState {
+    seen.send(to_node::Message::EncodedDirectory(encoded)).await;
+    seen.send(to_node::Message::Room(control::RoomState {
         tenant: room().tenant.to_string(),
         room: room().room.to_string(),
         digest: 99,
         ..Default::default()
     }))
     .await;
-    seen.say(table(2, &["b", "c"])).await;
-    while !matches!(seen.word().await, from_node::Message::TableAck(_)) {}
+    seen.send(table(2, &["b", "c"])).await;
+    while !matches!(seen.receive().await, from_node::Message::TableAck(_)) {}
 
     let (first, mut busy) = (seen.from, tonic::Status::unavailable("busy"));
     busy.metadata_mut().insert(RETRY_METADATA, 50.into());
@@ -424,27 +418,27 @@ async fn a_node_that_is_not_admitted_asks_again_on_the_same_connection_with_what
         join.directory_entries,
         Vec::from_iter(whole.nodes.iter().map(hash_of))
     );
-    assert!(matches!(seen.word().await, from_node::Message::WatchRoom(it) if it.digest == 99));
-    soon("the end", running.stop()).await;
+    assert!(matches!(seen.receive().await, from_node::Message::WatchRoom(it) if it.digest == 99));
+    within("the end", running.stop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_still_sending_reads_why_its_session_has_ended() {
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let running = Running::start(node(controller.address)).await;
     let mut seen = controller.session().await;
     seen.welcome(7).await;
-    seen.say(directory(&["a", "b"])).await;
+    seen.send(directory(&["a", "b"])).await;
     // It acknowledges each table, the later ones to a closed stream.
     for version in 1..500 {
-        seen.say(table(version, &["b"])).await;
+        seen.send(table(version, &["b"])).await;
     }
     seen.refuse(tonic::Status::already_exists("name in use"))
         .await;
     let _next = controller.session().await;
     let why = running.handle.ready().unwrap_err();
     assert!(why.contains("name in use"), "{why}");
-    soon("the end", running.stop()).await;
+    within("the end", running.stop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -452,12 +446,12 @@ async fn a_node_runs_without_a_controller_and_is_not_ready() {
     let address = free_address();
     let running = Running::start(node(address)).await;
     let why = || running.handle.ready().err().unwrap_or_default();
-    eventually("it says why", PATIENCE, async || {
+    eventually("it says why", async || {
         why().starts_with("no controller is reachable and no saved state exists: http://")
     })
     .await;
     assert!(why().contains("refused"), "{}", why());
-    soon("the end", running.stop()).await;
+    within("the end", running.stop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -476,14 +470,14 @@ async fn an_invalid_url_is_refused_at_the_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_start_without_a_controller_use_the_last_good_state() {
-    let ca = Ca::new();
+    let ca = Ca::default();
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let names = ["a", "b"];
     let mut controllers = Vec::new();
     let mut configs = Vec::new();
     let mut nodes = Vec::new();
     for (name, dir) in names.iter().zip(&dirs) {
-        let controller = Controller::start(free()).await;
+        let controller = Controller::manual();
         let mut config = config(name, ca.identity(name));
         config.data_dir = Some(dir.path().into());
         config.controllers = vec![format!("http://{}", controller.address)];
@@ -517,7 +511,7 @@ async fn nodes_that_start_without_a_controller_use_the_last_good_state() {
         let mut seen = controller.session().await;
         seen.welcome(7).await;
         let nodes = everybody.clone();
-        seen.say(to_node::Message::Directory(control::Directory {
+        seen.send(to_node::Message::Directory(control::Directory {
             nodes,
             ..control::Directory::default()
         }))
@@ -525,7 +519,7 @@ async fn nodes_that_start_without_a_controller_use_the_last_good_state() {
         let other = names[1 - at];
         let mut table = routes(5, &[other]);
         table.neighbours = vec![id(other)];
-        seen.say(to_node::Message::Table(encoding::encode(&table)))
+        seen.send(to_node::Message::Table(encoding::encode(&table)))
             .await;
         acked(&mut seen, 5).await;
     }
@@ -541,7 +535,7 @@ async fn nodes_that_start_without_a_controller_use_the_last_good_state() {
         nodes.push(Running::start(config).await);
     }
     let (a, b) = (&nodes[0], &nodes[1]);
-    eventually("they find each other", PATIENCE, async || {
+    eventually("they find each other", async || {
         a.peer("b").is_some() && b.peer("a").is_some()
     })
     .await;
@@ -561,24 +555,12 @@ async fn nodes_that_start_without_a_controller_use_the_last_good_state() {
     }
 }
 
-/// A controller that does not lead and names the leader.
-async fn follower(leader: SocketAddr) -> SocketAddr {
-    let listener = TcpListener::bind(free()).await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let service = nodes_server::NodesServer::new(Follower(format!("http://{leader}")));
-    tokio::spawn(
-        tonic::transport::Server::builder()
-            .add_service(service)
-            .serve_with_incoming(TcpListenerStream::new(listener)),
-    );
-    address
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_connects_to_the_leader_that_a_controller_names() {
-    let mut leader = Controller::start(free()).await;
+    let mut leader = Controller::manual();
     // The node's own list has only the other controller.
-    let config = node(follower(leader.address).await);
+    let follower = Controller::follower(leader.address);
+    let config = node(follower.address);
     let _running = Running::start(config).await;
     leader.session().await.welcome(7).await;
 }
@@ -587,8 +569,9 @@ async fn a_node_connects_to_the_leader_that_a_controller_names() {
 async fn controllers_that_name_each_other_are_no_endless_loop() {
     // A free port, and a controller that names it.
     let nobody = free_address();
-    let mut leader = Controller::start(free()).await;
-    let mut config = node(follower(nobody).await);
+    let mut leader = Controller::manual();
+    let follower = Controller::follower(nobody);
+    let mut config = node(follower.address);
     config
         .controllers
         .push(format!("http://{}", leader.address));
@@ -598,14 +581,14 @@ async fn controllers_that_name_each_other_are_no_endless_loop() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn load_and_paths_of_tracks_are_reported() {
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let running = Running::start(node(controller.address)).await;
     let mut seen = controller.session().await;
     seen.welcome(7).await;
     let _publisher = running.handle.publish(track("video"));
     let status = async {
         loop {
-            let word = seen.words.message().await.unwrap().unwrap();
+            let word = seen.received.message().await.unwrap().unwrap();
             if let Some(from_node::Message::Status(status)) = word.message
                 && status.tracks == 1
             {
@@ -613,16 +596,16 @@ async fn load_and_paths_of_tracks_are_reported() {
             }
         }
     };
-    let status = soon("a status", status).await;
+    let status = within("a status", status).await;
     assert_eq!((status.subscriptions, status.edges), (0, 0));
     for (name, tracks) in [("math", 1), ("physics", 0)] {
-        seen.say(to_node::Message::Trace(control::Trace {
+        seen.send(to_node::Message::Trace(control::Trace {
             id: 3,
             tenant: "default".into(),
             room: name.into(),
         }))
         .await;
-        match seen.word().await {
+        match seen.receive().await {
             from_node::Message::Traced(traced) => {
                 assert_eq!((traced.id, traced.tracks.len()), (3, tracks));
                 let chains = traced.tracks.iter().map(|track| &track.chain);
@@ -635,7 +618,7 @@ async fn load_and_paths_of_tracks_are_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_reports_its_best_relay_at_once_when_one_drains() {
-    let ca = Ca::new();
+    let ca = Ca::default();
     let relays = ["b", "c"].map(|name| config(name, ca.identity(name)));
     let mut running = Vec::new();
     for relay in relays {
@@ -655,16 +638,16 @@ async fn an_edge_reports_its_best_relay_at_once_when_one_drains() {
             ..control::Directory::default()
         })
     };
-    let mut controller = Controller::start(free()).await;
+    let mut controller = Controller::manual();
     let mut edge = config("edge-e", ca.identity("edge-e"));
     edge.controllers = vec![format!("http://{}", controller.address)];
     let _edge = Running::start(edge).await;
     let mut seen = controller.session().await;
     seen.welcome(7).await;
-    seen.say(directory("nobody")).await;
-    let told = async |seen: &mut Seen, relays: &[&str]| loop {
+    seen.send(directory("nobody")).await;
+    let told = async |seen: &mut Session, relays: &[&str]| loop {
         // First without relays, then with one.
-        if let from_node::Message::Attached(told) = seen.word().await
+        if let from_node::Message::Attached(told) = seen.receive().await
             && told.relays == relays
         {
             break;
@@ -672,6 +655,6 @@ async fn an_edge_reports_its_best_relay_at_once_when_one_drains() {
     };
     told(&mut seen, &["b", "c"]).await;
     // It stays connected to both; only their order changes.
-    seen.say(directory("b")).await;
+    seen.send(directory("b")).await;
     told(&mut seen, &["c", "b"]).await;
 }

@@ -7,10 +7,10 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{BindError, Node},
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, nodes::Ca};
 use tokio::net::UdpSocket;
 
-use super::world::{Ca, PATIENCE, Running, World, config, frame, id, next, track};
+use super::world::{Running, World, config, frame, id, next, track};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_relay_that_comes_back_carries_the_track_again() {
@@ -30,7 +30,7 @@ async fn a_relay_that_comes_back_carries_the_track_again() {
     again.internet.listen = b.handle.address();
     again.boot = longspan_proto::ids::BootId(77);
     b.stop().await;
-    eventually("c knows that b is gone", PATIENCE, async || {
+    eventually("c knows that b is gone", async || {
         world.nodes["c"].peer("b").is_none()
     })
     .await;
@@ -79,17 +79,14 @@ async fn a_close_is_announced_to_subscribers_and_neighbours() {
         }
         other => panic!("the end was expected: {other:?}"),
     }
-    eventually("a knows", PATIENCE, async || {
-        world.nodes["a"].peer("b").is_none()
-    })
-    .await;
+    eventually("a knows", async || world.nodes["a"].peer("b").is_none()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_in_use_is_named() {
     let taken = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address: SocketAddr = taken.local_addr().unwrap();
-    let mut config = config("a", Ca::new().identity("a"));
+    let mut config = config("a", Ca::default().identity("a"));
     config.internet.listen = address;
     match Node::bind(config).await {
         Err(error @ BindError::InUse { .. }) => assert_eq!(
@@ -103,7 +100,7 @@ async fn a_port_in_use_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_for_another_node_is_refused_at_the_start() {
-    match Node::bind(config("a", Ca::new().identity("b"))).await {
+    match Node::bind(config("a", Ca::default().identity("b"))).await {
         Err(error) => assert!(
             error
                 .to_string()
@@ -127,14 +124,14 @@ async fn an_edge_moves_to_another_relay_when_its_own_is_gone() {
     world.tell(&["edge-1", "a", "b"]);
     world.connected("edge-1", "a").await;
     world.connected("edge-1", "b").await;
-    eventually("the edge has a standby", PATIENCE, async || {
+    eventually("the edge has a standby", async || {
         world.handle("edge-1").attached() == [id("a"), id("b")]
     })
     .await;
     assert_eq!(world.handle("edge-1").ready(), Ok(()));
     let mut world = world;
     world.nodes.remove("a").unwrap().stop().await;
-    eventually("the edge says so", PATIENCE, async || {
+    eventually("the edge says so", async || {
         world.handle("edge-1").attached() == [id("b")]
     })
     .await;

@@ -15,13 +15,13 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{CallOpen, Directory, Fixed, Publisher, Verb},
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, nodes::Ca, within};
 use longspan_topology::routes::{Hop, Path, Routes};
 use tokio::task::JoinHandle;
 
 use super::{
     wire::Wire,
-    world::{Ca, PATIENCE, Running, config, counted, frame, id, info, metrics, room, soon, track},
+    world::{Running, config, counted, frame, id, info, metrics, room, track},
 };
 
 /// Frames of a group.
@@ -38,7 +38,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 impl Triangle {
     async fn new() -> Triangle {
         metrics();
-        let ca = Ca::new();
+        let ca = Ca::default();
         let mut nodes = Vec::new();
         for name in NAMES {
             nodes.push(Running::start(config(name, ca.identity(name))).await);
@@ -66,11 +66,9 @@ impl Triangle {
                         .is_some_and(|peer| !peer["rtt_us"].is_null())
                 };
                 if at != me {
-                    eventually(
-                        &format!("{} measures {name}", NAMES[me]),
-                        PATIENCE,
-                        async || measured(),
-                    )
+                    eventually(&format!("{} measures {name}", NAMES[me]), async || {
+                        measured()
+                    })
                     .await;
                 }
             }
@@ -186,12 +184,12 @@ fn watch(node: &Running) -> (Arc<Mutex<Seen>>, JoinHandle<()>) {
 
 async fn comes_over(seen: &Mutex<Seen>, path: &[&str]) {
     let path: Vec<NodeId> = path.iter().map(|name| id(name)).collect();
-    eventually(&format!("it comes over {path:?}"), PATIENCE, async || {
+    eventually(&format!("it comes over {path:?}"), async || {
         seen.lock().unwrap().path == path
     })
     .await;
     let before = seen.lock().unwrap().frames;
-    eventually("frames come", PATIENCE, async || {
+    eventually("frames come", async || {
         seen.lock().unwrap().frames > before + 20
     })
     .await;
@@ -215,15 +213,12 @@ async fn survives(there: bool, back: bool) {
     world.wire.cut(there, back);
     comes_over(&seen, &["a", "c", "b"]).await;
     // Both ends detect the failure, also the one that still receives.
-    eventually("a knows", PATIENCE, async || world.life(0, "b") != "up").await;
-    eventually("b knows", PATIENCE, async || world.life(1, "a") != "up").await;
+    eventually("a knows", async || world.life(0, "b") != "up").await;
+    eventually("b knows", async || world.life(1, "a") != "up").await;
     assert!(counted("longspan_failovers_total") > before);
 
     world.wire.cut(false, false);
-    eventually("a trusts b again", PATIENCE, async || {
-        world.life(0, "b") == "up"
-    })
-    .await;
+    eventually("a trusts b again", async || world.life(0, "b") == "up").await;
     comes_over(&seen, &["a", "b"]).await;
     well(watching).await;
     let seen = seen.lock().unwrap();
@@ -261,7 +256,7 @@ async fn a_call_over_a_dead_link_breaks_and_the_next_uses_another_path() {
     };
     let mut served = Vec::new();
     let mut answer = async || {
-        let call = soon("the call", calls.recv()).await.unwrap();
+        let call = within("the call", calls.recv()).await.unwrap();
         let crossed = call.open().crossed.clone();
         served.push(call.accept().await.unwrap());
         crossed
@@ -272,7 +267,7 @@ async fn a_call_over_a_dead_link_breaks_and_the_next_uses_another_path() {
     let mut call = call.unwrap();
 
     world.wire.cut(true, true);
-    assert!(soon("it breaks", call.recv()).await.is_err());
+    assert!(within("it breaks", call.recv()).await.is_err());
     let (again, crossed) = tokio::join!(caller.call(&a, open()), answer());
     assert_eq!(crossed, [id("b"), id("c")]);
     again.unwrap();

@@ -4,10 +4,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 use longspan_proto::wire::Start;
 use longspan_relay::{forward::LocalEvent, node::Handle};
+use longspan_tests::TIMEOUT;
 use serde_json::Value;
 use tokio::time::{Instant, interval};
 
-use super::world::{PATIENCE, World, frame, id, next, track};
+use super::world::{World, frame, id, next, track};
 
 const THREADS: usize = 3;
 const TRACKS: usize = 40;
@@ -46,7 +47,7 @@ async fn a_busy_link_spreads_over_all_threads_without_a_missing_frame() {
     };
     let (mut ticks, deadline) = (
         interval(Duration::from_millis(50)),
-        Instant::now() + 3 * PATIENCE,
+        Instant::now() + TIMEOUT,
     );
     for sent in 0.. {
         ticks.tick().await;

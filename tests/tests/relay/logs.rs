@@ -21,7 +21,7 @@ use longspan_relay::{
     },
 };
 use longspan_roomlog::{FILE_NAME, Snapshot, position};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, nodes::Ca, within};
 use longspan_topology::routes::{Hop, Path, Routes, Version};
 use tempfile::TempDir;
 use tokio::{
@@ -29,7 +29,13 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use super::world::{Ca, PATIENCE, config, id, info, room, soon};
+use super::world::{config, id, info, room};
+
+/// A message without a reply is sent again after this time.
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A call that does not open is repeated after this time.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub const GROUP: u64 = 9;
 /// How often it is looked whether something holds that nobody tells of.
@@ -151,11 +157,7 @@ async fn run(mut config: Config) -> (Handle, Runtime) {
             }
         }
     };
-    let node = async {
-        tokio::time::timeout(PATIENCE, bind)
-            .await
-            .expect("it can start")
-    };
+    let node = async { within("it can start", bind).await };
     let (give, given) = tokio::sync::oneshot::channel();
     std::thread::scope(|scope| {
         scope.spawn(|| runtime.block_on(async { drop(give.send(node.await)) }));
@@ -178,7 +180,7 @@ const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 impl Logs {
     /// So many relays; the first three are born members 1, 2 and 3 of the group.
     pub async fn new(relays: usize) -> Logs {
-        let ca = Ca::new();
+        let ca = Ca::default();
         let mut world = Vec::new();
         for name in &NAMES[..relays] {
             world.push(Relay::start(config(name, ca.identity(name))).await);
@@ -279,10 +281,7 @@ impl Logs {
                     .status()
                     .is_some_and(|s| s.leader == s.number && s.halted.is_empty())
         };
-        eventually("somebody leads", PATIENCE, async || {
-            self.relays.iter().any(leads)
-        })
-        .await;
+        eventually("somebody leads", async || self.relays.iter().any(leads)).await;
         self.relays.iter().position(leads).unwrap()
     }
 
@@ -361,10 +360,10 @@ impl Client {
                 let node = self.nodes[next % self.nodes.len()].clone();
                 next += 1;
                 let calling = self.handle.call(&node, open(verb));
-                let called = tokio::time::timeout(Duration::from_millis(500), calling).await;
+                let called = tokio::time::timeout(RETRY_INTERVAL, calling).await;
                 match called {
                     Ok(Ok(mut call)) => {
-                        let first = tokio::time::timeout(Duration::from_millis(500), call.recv());
+                        let first = tokio::time::timeout(RETRY_INTERVAL, call.recv());
                         if let Ok(Ok(Some(first))) = first.await
                             && let Some(Leadership::Leading { generation, .. }) =
                                 Leadership::decode(first).unwrap()
@@ -391,14 +390,14 @@ impl Client {
                 }
             }
         };
-        soon("a leader that takes the call", look).await
+        within("a leader that takes the call", look).await
     }
 
     /// Publishes the next message and waits for its ack, sending it again as often as needed.
     pub async fn publish(&mut self, body: &str) -> u64 {
         self.n += 1;
         let message = self.message(self.n, body);
-        let seq = soon("an ack", self.send(message)).await;
+        let seq = within("an ack", self.send(message)).await;
         self.acked.push((self.n, seq));
         seq
     }
@@ -413,7 +412,7 @@ impl Client {
             body: vec![b'x'; bytes].into(),
             ..self.message(self.n, "")
         };
-        let seq = soon("an ack", self.send(message)).await;
+        let seq = within("an ack", self.send(message)).await;
         self.acked.push((self.n, seq));
         seq
     }
@@ -425,7 +424,7 @@ impl Client {
             class: Class::Ephemeral,
             ..self.message(self.n, "psst")
         };
-        assert_eq!(soon("an ack", self.send(message)).await, 0);
+        assert_eq!(within("an ack", self.send(message)).await, 0);
     }
 
     async fn send(&mut self, message: Envelope) -> u64 {
@@ -456,7 +455,7 @@ impl Client {
                 }
             };
             // A leader that hears nobody else does not answer: another one is asked.
-            let answer = tokio::time::timeout(Duration::from_secs(1), asked).await;
+            let answer = tokio::time::timeout(RESEND_INTERVAL, asked).await;
             match answer {
                 Ok(Some(Answer::Acked { seq, .. })) => return seq,
                 Ok(Some(other)) => panic!("not acked: {other:?}"),
@@ -475,7 +474,7 @@ impl Client {
                 }
             }
         };
-        soon("the state", read).await
+        within("the state", read).await
     }
 
     /// Everything that was acked is there, once, in the order of numbers; what is retained.
@@ -506,7 +505,7 @@ impl Client {
             .subscribe(track, leading.node, start, Duration::ZERO);
         let mut got = Vec::new();
         while got.len() < count {
-            match soon("a frame of the log", log.next()).await {
+            match within("a frame of the log", log.next()).await {
                 Some(LocalEvent::Frame { frame, .. }) => {
                     got.push(Envelope::decode(frame.payload).unwrap());
                 }

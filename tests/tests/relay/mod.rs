@@ -4,7 +4,6 @@ mod calls;
 mod capacity;
 mod chain;
 mod control;
-mod controller;
 mod failure;
 mod heal;
 mod lanes;

@@ -15,14 +15,13 @@ use longspan_relay::{
     node::{Fixed, NetConfig, NetInfo, Publisher, Sampler, Subscription},
     tls::Identity,
 };
-use longspan_tests::eventually;
+use longspan_tests::{controller::Controller, eventually, nodes::Ca};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tonic::transport::{self, Server, ServerTlsConfig};
 
 use super::{
     control::free,
-    controller::Controller,
-    world::{Ca, PATIENCE, World, chain_routes, frame, id, next, track},
+    world::{World, chain_routes, frame, id, next, track},
 };
 
 const PAIR: [&str; 2] = ["a", "b"];
@@ -134,7 +133,7 @@ async fn a_track_moves_to_another_net_when_its_own_is_cut() {
             .unwrap()
             .clone()
     };
-    eventually("both nets are connected", PATIENCE, async || {
+    eventually("both nets are connected", async || {
         PAIR.iter().all(|name| peers(name).len() == 2)
     })
     .await;
@@ -182,10 +181,7 @@ async fn a_link_whose_port_pair_is_blocked_connects_from_another_port() {
     is_filtered.store(true, Relaxed);
     for state in ["down", "up"] {
         let what = format!("the link is {state}");
-        eventually(&what, PATIENCE, async || {
-            life().is_some_and(|life| life == state)
-        })
-        .await;
+        eventually(&what, async || life().is_some_and(|life| life == state)).await;
     }
     Video::start(&world).deliver(0).await;
 }
@@ -204,7 +200,7 @@ async fn a_link_that_drops_large_packets_is_reported_until_they_pass_again() {
     video.deliver(0).await;
     is_filtered.store(true, Relaxed);
     let sent = AtomicU64::new(1);
-    eventually("the cause is reported", PATIENCE, async || {
+    eventually("the cause is reported", async || {
         video
             .publisher
             .frame(frame(0, sent.fetch_add(1, Relaxed), 20_000));
@@ -212,7 +208,7 @@ async fn a_link_that_drops_large_packets_is_reported_until_they_pass_again() {
     })
     .await;
     is_filtered.store(false, Relaxed);
-    eventually("the link is back", PATIENCE, async || !is_reported()).await;
+    eventually("the link is back", async || !is_reported()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -261,7 +257,7 @@ async fn a_relay_that_cannot_be_dialed_dials_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_without_a_direct_connection_reaches_the_controller_through_its_relay() {
-    let ca = Ca::new();
+    let ca = Ca::default();
     let Identity::Pem {
         ca: root,
         cert,
@@ -273,8 +269,7 @@ async fn an_edge_without_a_direct_connection_reaches_the_controller_through_its_
     let tls = ServerTlsConfig::new()
         .identity(transport::Identity::from_pem(cert, key))
         .client_ca_root(transport::Certificate::from_pem(root));
-    let mut controller =
-        Controller::serve(free(), Server::builder().tls_config(tls).unwrap()).await;
+    let mut controller = Controller::manual_on(0, Server::builder().tls_config(tls).unwrap());
     let names = ["edge-1", "a"];
     let world = World::chain_with(&names, |mut config| {
         config.controllers = vec![format!("https://{}", controller.address)];
@@ -293,7 +288,7 @@ async fn an_edge_without_a_direct_connection_reaches_the_controller_through_its_
         assert_eq!(session.welcome(7).await.node.unwrap().id, name);
         sessions.push(session);
     }
-    eventually("the edge warns", PATIENCE, async || {
+    eventually("the edge warns", async || {
         world.handle("edge-1").warnings()
             == ["no direct connection to a controller; connected through a"]
     })

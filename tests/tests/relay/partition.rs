@@ -2,20 +2,23 @@
 
 use longspan_proto::control::{self, from_node, to_node::Message};
 use longspan_relay::node::Fixed;
-use longspan_tests::eventually;
+use longspan_tests::{
+    controller::{Controller, Session},
+    eventually,
+    nodes::Ca,
+};
 use longspan_topology::{encoding, routes::Routes};
 
 use super::{
-    control::{directory, free},
-    controller::{Controller, Seen},
-    world::{Ca, PATIENCE, Running, chain_routes, config, id, room},
+    control::directory,
+    world::{Running, chain_routes, config, id, room},
 };
 
 /// Sends a table, and waits until the node has taken it and all that came before.
-async fn send_table(seen: &mut Seen, table: control::Table) {
-    seen.say(Message::Table(table)).await;
+async fn send_table(seen: &mut Session, table: control::Table) {
+    seen.send(Message::Table(table)).await;
     loop {
-        match seen.word().await {
+        match seen.receive().await {
             from_node::Message::TableAck(_) => return,
             from_node::Message::TableNack(nack) => panic!("{}", nack.reason),
             _ => {}
@@ -25,7 +28,7 @@ async fn send_table(seen: &mut Seen, table: control::Table) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_and_streams_that_the_controller_has_lost_stay_until_they_are_revoked() {
-    let (ca, mut controller) = (Ca::new(), Controller::start(free()).await);
+    let (ca, mut controller) = (Ca::default(), Controller::manual());
     let [mut a, mut b] = ["a", "b"].map(|name| config(name, ca.identity(name)));
     a.controllers = vec![format!("http://{}", controller.address)];
     b.fixed = Some(Fixed::default());
@@ -64,29 +67,29 @@ async fn nodes_and_streams_that_the_controller_has_lost_stay_until_they_are_revo
 
     let mut seen = controller.session().await;
     seen.welcome(7).await;
-    seen.say(Message::Directory(listed.clone())).await;
-    seen.say(state(1, Some("c"))).await;
+    seen.send(Message::Directory(listed.clone())).await;
+    seen.send(state(1, Some("c"))).await;
     send_table(&mut seen, encoding::encode(&whole)).await;
-    eventually("a link", PATIENCE, async || a.peer("b")).await;
+    eventually("a link", async || a.peer("b")).await;
     drop(seen);
 
     let mut seen = controller.session().await;
     seen.welcome(7).await;
     listed.nodes.truncate(1);
-    seen.say(Message::Directory(listed.clone())).await;
+    seen.send(Message::Directory(listed.clone())).await;
     send_table(&mut seen, encoding::encode_change(&whole, &empty)).await;
-    seen.say(state(2, None)).await;
+    seen.send(state(2, None)).await;
     send_table(&mut seen, encoding::encode(&empty)).await;
     assert_eq!(held(), (3, 2, 1));
     assert_eq!(a.handle.paths(&id("c")), [[id("b"), id("c")]]);
     let warns = async || a.handle.warnings().join("; ").contains("has lost b");
-    eventually("a warning", PATIENCE, warns).await;
+    eventually("a warning", warns).await;
 
     listed.revoked.push(control::Revoked {
         node: "c".into(),
         ..control::Revoked::default()
     });
-    seen.say(Message::Directory(listed)).await;
+    seen.send(Message::Directory(listed)).await;
     send_table(&mut seen, encoding::encode(&empty)).await;
     assert_eq!(held(), (2, 2, 0));
     a.stop().await;

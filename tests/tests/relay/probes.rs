@@ -17,7 +17,7 @@ use quinn::{
     udp::{RecvMeta, Transmit},
 };
 
-use super::world::{PATIENCE, World};
+use super::world::World;
 
 /// The delay of every outgoing datagram.
 const DELAY: Duration = Duration::from_millis(25);
@@ -119,10 +119,10 @@ async fn the_round_trip_of_a_slow_link_is_measured_at_both_ends() {
     let rtt = 2 * DELAY.as_micros() as i64;
     let expected = match longspan_tests::asserts_punctuality() {
         true => rtt..rtt + 40_000,
-        false => rtt..PATIENCE.as_micros() as i64,
+        false => rtt..20_000_000,
     };
     for (at, to) in [("a", "b"), ("b", "a")] {
-        eventually("the round trip is known", PATIENCE, async || {
+        eventually("the round trip is known", async || {
             micros(world.nodes[at].peer(to), "rtt_us").is_some()
         })
         .await;

@@ -8,28 +8,26 @@ use longspan_proto::{
     wire::{GroupHeader, Hello, MAX_FRAME, Message, Start, Writer, call::MessageReader},
 };
 use longspan_relay::{node::Subscription, quic::limits::close, tls::Identity};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, nodes::Ca, within};
 use longspan_topology::routes::{Hop, Path};
 use quinn::{RecvStream, SendStream};
 
 use super::{
     stranger::{closed, dial, greet, hello, neighbour},
-    world::{
-        Ca, PATIENCE, Running, World, config, counted, frame, id, info, metrics, next, soon, track,
-    },
+    world::{Running, World, config, counted, frame, id, info, metrics, next, track},
 };
 
 /// A relay `m` and its operator's CA.
 async fn relay() -> (Ca, Running) {
     metrics();
-    let ca = Ca::new();
+    let ca = Ca::default();
     let node = Running::start(config("m", ca.identity("m"))).await;
     (ca, node)
 }
 
 async fn refused(reason: &str) {
     let series = format!("longspan_rejected_total{{reason=\"{reason}\"}}");
-    eventually(&series, PATIENCE, async || counted(&series) >= 1.0).await;
+    eventually(&series, async || counted(&series) >= 1.0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,7 +46,7 @@ async fn a_certificate_of_another_ca() {
     let (ca, node) = relay().await;
     // It trusts our CA, but another one has signed its certificate.
     let (Identity::Pem { ca, .. }, Identity::Pem { cert, key, .. }) =
-        (ca.identity("k"), Ca::new().identity("k"))
+        (ca.identity("k"), Ca::default().identity("k"))
     else {
         panic!("in memory")
     };
@@ -56,7 +54,7 @@ async fn a_certificate_of_another_ca() {
     let conn = dial(&forged, b"longspan/1", node.handle.address(), "m").await;
     // With TLS 1.3 the client may be done before the server has checked its certificate.
     if let Ok((_endpoint, conn)) = conn {
-        soon("the close", conn.closed()).await;
+        within("the close", conn.closed()).await;
     }
     refused("certificate").await;
     assert!(node.peer("k").is_none());
@@ -136,13 +134,13 @@ async fn garbage_on_the_control_stream() {
     assert_eq!(code, close::PROTOCOL);
     assert!(reason.starts_with("control stream error: "), "{reason}");
     refused("protocol").await;
-    eventually("k is gone", PATIENCE, async || node.peer("k").is_none()).await;
+    eventually("k is gone", async || node.peer("k").is_none()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn more_handshakes_at_once_than_allowed() {
     metrics();
-    let ca = Ca::new();
+    let ca = Ca::default();
     let mut config = config("m", ca.identity("m"));
     config.limits.handshakes = 2;
     let node = Running::start(config).await;
@@ -155,7 +153,7 @@ async fn more_handshakes_at_once_than_allowed() {
     assert!(knock().await.is_err());
     refused("limit").await;
     first.1.close(0u32.into(), b"");
-    soon("room", async { while knock().await.is_err() {} }).await;
+    within("room", async { while knock().await.is_err() {} }).await;
 }
 
 /// The start of a group's stream.
@@ -201,7 +199,7 @@ async fn takes_video(
                 other => panic!("a subscription was expected: {other:?}"),
             }
         }
-        let chunk = soon("a subscription", recv.read_chunk(1 << 16, true)).await;
+        let chunk = within("a subscription", recv.read_chunk(1 << 16, true)).await;
         reader.push(&chunk.unwrap().expect("a subscription").bytes);
     };
     let mut out = BytesMut::new();
@@ -275,11 +273,11 @@ async fn a_stream_of_an_unknown_type_is_stopped_and_no_more() {
     let (_endpoint, conn, _send, _recv) = neighbour(&ca, &node).await;
     let mut stream = conn.open_uni().await.unwrap();
     stream.write_all(b"\x15what is this").await.unwrap();
-    let code = soon("the stop", stream.stopped()).await.unwrap();
+    let code = within("the stop", stream.stopped()).await.unwrap();
     assert_eq!(code.map(u64::from), Some(3));
     let (mut send, _recv) = conn.open_bi().await.unwrap();
     send.write_all(b"\x15and this").await.unwrap();
-    let code = soon("the stop", send.stopped()).await.unwrap();
+    let code = within("the stop", send.stopped()).await.unwrap();
     assert_eq!(code.map(u64::from), Some(3));
     assert!(node.peer("k").is_some());
 }

@@ -18,14 +18,14 @@ use longspan_relay::{
     node::{Publisher, Subscription, Verb},
     repair::policy::Mode,
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, within};
 use longspan_topology::routes::{Hop, Path};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
     calls,
-    world::{PATIENCE, World, frame, id, next, soon, track},
+    world::{World, frame, id, next, track},
 };
 
 /// Each in the region of its name.
@@ -64,10 +64,7 @@ impl Lesson {
         .await;
         write_network(&folder, Some(&world), Loss::None);
         let is_placed = || live.world().at(world.handle("hk").address()).is_some();
-        eventually("the network knows the nodes", PATIENCE, async || {
-            is_placed()
-        })
-        .await;
+        eventually("the network knows the nodes", async || is_placed()).await;
         world.connect(&NAMES).await;
         let publisher = world.handle("hk").publish(track("lesson"));
         publisher.group(0, 0, 0);
@@ -216,7 +213,7 @@ async fn messages_of_a_call_overtake_its_stream_and_arrive_once() {
     calls::echo(lesson.world.handle("hk"));
     let (caller, callee) = (lesson.world.handle("cn-beijing"), id("hk"));
     let call = caller.call(&callee, calls::open(Verb::Publish));
-    let mut call = soon("the reply", call).await.unwrap();
+    let mut call = within("the reply", call).await.unwrap();
     lesson.lose(LOSSY);
     let has_overtaken = |link: &[&str]| {
         let early = |node, peer| lesson.of(node, peer, "/delivery/early_stream_bytes");
@@ -228,7 +225,7 @@ async fn messages_of_a_call_overtake_its_stream_and_arrive_once() {
             call.send(message).await.unwrap();
         }
         for message in messages {
-            let back = soon("the echo", call.recv()).await.unwrap().unwrap();
+            let back = within("the echo", call.recv()).await.unwrap().unwrap();
             assert_eq!(back, message.repeat(2));
         }
         if NAMES.windows(2).all(has_overtaken) {

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use longspan_proto::{ids::Net, wire::probe::is_probe};
 use longspan_relay::node::{Directory, Fixed};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, nodes::Ca, within};
 use longspan_topology::routes::{Hop, Path, Routes};
 use quinn::ConnectionError;
 use tokio::{net::UdpSocket, time::interval};
@@ -13,14 +13,14 @@ use super::{
     logs::Relay,
     stranger::{dial, greet, hello},
     wire::Wire,
-    world::{Ca, PATIENCE, config, counted, id, info, metrics, soon},
+    world::{config, counted, id, info, metrics},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_node_resets_the_old_connections_of_its_neighbours() {
     metrics();
     const NAMES: [&str; 2] = ["twin-1", "twin-2"];
-    let ca = Ca::new();
+    let ca = Ca::default();
     let one = Relay::start(config(NAMES[0], ca.identity(NAMES[0]))).await;
     let mut two = Relay::start(config(NAMES[1], ca.identity(NAMES[1]))).await;
     let mut directory = Directory::default();
@@ -45,10 +45,7 @@ async fn a_restarted_node_resets_the_old_connections_of_its_neighbours() {
         routes,
     });
     let peers = |relay: &Relay| relay.handle().debug()["peers"].as_array().map(Vec::len);
-    eventually("they are connected", PATIENCE, async || {
-        peers(&one) == Some(1)
-    })
-    .await;
+    eventually("they are connected", async || peers(&one) == Some(1)).await;
     // It does not dial again, as a new connection would also end the old one.
     one.handle().set_world(Fixed {
         directory,
@@ -57,7 +54,7 @@ async fn a_restarted_node_resets_the_old_connections_of_its_neighbours() {
 
     two.kill();
     two.restart().await;
-    eventually("the old connection is gone", PATIENCE, async || {
+    eventually("the old connection is gone", async || {
         peers(&one) == Some(0)
     })
     .await;
@@ -84,14 +81,14 @@ async fn answer(socket: &UdpSocket, to: SocketAddr, datagram: &[u8]) -> Vec<u8> 
             }
         }
     };
-    let len = soon("an answer", answered).await;
+    let len = within("an answer", answered).await;
     got.truncate(len);
     got
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_is_shorter_than_its_packet_and_gets_no_answer() {
-    let ca = Ca::new();
+    let ca = Ca::default();
     let mut relay = Relay::start(config("m", ca.identity("m"))).await;
     let wire = Wire::to(relay.handle().address()).await;
     let (_endpoint, conn) = dial(&ca.identity("k"), b"longspan/1", wire.address(), "m")
@@ -99,22 +96,22 @@ async fn a_reset_is_shorter_than_its_packet_and_gets_no_answer() {
         .unwrap();
     let (_said, mut heard) = greet(&conn, hello("k")).await;
     // Its hello shows that the handshake is complete; before, the peer would only repeat its own flight.
-    let greeting = soon("a hello", heard.read_chunk(1 << 16, true)).await;
+    let greeting = within("a hello", heard.read_chunk(1 << 16, true)).await;
     assert!(greeting.unwrap().is_some());
     let to = relay.handle().address();
     relay.kill();
     // Until then it would acknowledge what follows, and nothing would be left to send.
-    eventually("it is gone", PATIENCE, async || {
-        std::net::UdpSocket::bind(to).is_ok()
-    })
-    .await;
+    eventually("it is gone", async || std::net::UdpSocket::bind(to).is_ok()).await;
     let (mut stream, _) = conn.open_bi().await.unwrap();
     stream.write_all(&[7; 500]).await.unwrap();
     let is_data = || wire.newest().len() > 500 && wire.newest()[0] & 0x80 == 0;
-    eventually("something is on its way", PATIENCE, async || is_data()).await;
+    eventually("something is on its way", async || is_data()).await;
     let old = wire.newest();
     relay.restart().await;
-    assert_eq!(soon("its end", conn.closed()).await, ConnectionError::Reset);
+    assert_eq!(
+        within("its end", conn.closed()).await,
+        ConnectionError::Reset
+    );
 
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let reset = answer(&socket, to, &old).await;

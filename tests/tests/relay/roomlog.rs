@@ -11,12 +11,12 @@ use longspan_proto::{
     },
 };
 use longspan_relay::node::{CallError, CallStatus, Verb};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, within};
 
 use super::{
     logs::{GROUP, Logs, open},
     stranger::{dial, greet, hello},
-    world::{PATIENCE, counted, metrics, soon},
+    world::{counted, metrics},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,7 +48,7 @@ async fn three_relays_order_a_room_and_the_others_say_who_leads() {
                 }
             }
         };
-        assert_eq!(soon("who leads", refused).await, name);
+        assert_eq!(within("who leads", refused).await, name);
     }
     let elsewhere = longspan_relay::node::CallOpen {
         group: GROUP + 1,
@@ -144,7 +144,7 @@ async fn whoever_lost_its_disk_comes_back_as_another_and_is_told_some_megabytes(
             .status()
             .filter(|status| status.number == 4)
     };
-    eventually("the newcomer votes", PATIENCE, async || {
+    eventually("the newcomer votes", async || {
         newcomer().is_some_and(|status| status.voters.contains(&4) && status.voters.len() == 3)
     })
     .await;
@@ -183,7 +183,7 @@ async fn a_leader_that_stops_and_goes_on_tells_nothing_old() {
                 == (all[0].leader, all[0].generation, all[0].applied)
         })
     };
-    eventually("they agree", PATIENCE, async || generation()).await;
+    eventually("they agree", async || generation()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,7 +207,7 @@ async fn one_of_three_takes_nothing_and_two_do() {
             tokio::task::yield_now().await;
         }
     };
-    soon("it knows of no leader", refused).await;
+    within("it knows of no leader", refused).await;
     logs.relays[other].restart().await;
     logs.tell_world();
     assert_eq!(client.publish("after").await, 2);
@@ -221,7 +221,7 @@ async fn whoever_is_drained_hands_over_the_lead() {
     client.publish("before").await;
     let leader = logs.leader().await;
     logs.tell_world_with(Some(leader));
-    eventually("another leads", PATIENCE, async || {
+    eventually("another leads", async || {
         logs.relays
             .iter()
             .enumerate()
@@ -277,16 +277,13 @@ async fn a_neighbour_speaks_for_nobody_but_its_own_members() {
     out.varint(PACKETS_STREAM);
     out.prefixed(&packet);
     small.write_all(&out).await.unwrap();
-    eventually("it is dropped and counted", PATIENCE, async || {
-        counted(lost) > before
-    })
-    .await;
+    eventually("it is dropped and counted", async || counted(lost) > before).await;
     let mut large = conn.open_uni().await.unwrap();
     let mut out = BytesMut::new();
     out.varint(PACKET_STREAM);
     out.extend_from_slice(&packet);
     large.write_all(&out).await.unwrap();
-    soon("the large one is not read", large.stopped())
+    within("the large one is not read", large.stopped())
         .await
         .unwrap();
     client.publish("after").await;
@@ -328,7 +325,7 @@ async fn a_recovered_group_keeps_what_its_survivor_has_and_fences_a_member_that_
     record.revision = 3;
     record.members.push(logs.relays[stale].member(5));
     logs.tell(&record);
-    eventually("it votes as a new member", PATIENCE, async || {
+    eventually("it votes as a new member", async || {
         logs.relays[stale]
             .status()
             .is_some_and(|status| status.number == 5 && status.voters.contains(&5))

@@ -8,7 +8,7 @@ use longspan_proto::{
     wire::{Hello, Message, Role, call::MessageReader},
 };
 use longspan_relay::tls::Identity;
-use longspan_tests::eventually;
+use longspan_tests::{eventually, nodes::Ca, within};
 use quinn::{
     Connection, ConnectionError, Endpoint, RecvStream, SendStream, crypto::rustls::QuicClientConfig,
 };
@@ -17,7 +17,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
-use super::world::{Ca, PATIENCE, Running, id, soon};
+use super::world::{Running, id};
 
 /// A peer that uses QUIC directly.
 pub async fn dial(
@@ -48,7 +48,7 @@ pub async fn dial(
     let endpoint = Endpoint::client(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
     let client = quinn::ClientConfig::new(Arc::new(client));
     let connecting = endpoint.connect_with(client, to, name).unwrap();
-    let conn = soon("the handshake", connecting).await?;
+    let conn = within("the handshake", connecting).await?;
     Ok((endpoint, conn))
 }
 
@@ -66,7 +66,7 @@ pub fn hello(node: &str) -> Hello {
 
 /// The code and the reason of the close.
 pub async fn closed(conn: &Connection) -> (u32, String) {
-    match soon("the close", conn.closed()).await {
+    match within("the close", conn.closed()).await {
         ConnectionError::ApplicationClosed(close) => (
             close.error_code.into_inner() as u32,
             String::from_utf8_lossy(&close.reason).into_owned(),
@@ -94,13 +94,13 @@ pub async fn neighbour(ca: &Ca, node: &Running) -> (Endpoint, Connection, SendSt
         if let Some(message) = reader.poll().unwrap() {
             break Message::decode(message).unwrap();
         }
-        let chunk = soon("a hello", recv.read_chunk(1 << 16, true)).await;
+        let chunk = within("a hello", recv.read_chunk(1 << 16, true)).await;
         reader.push(&chunk.unwrap().expect("a hello").bytes);
     };
     match answer {
         Some(Message::Hello(hello)) => assert_eq!(hello.node, id("m")),
         other => panic!("no hello: {other:?}"),
     }
-    eventually("k is a peer", PATIENCE, async || node.peer("k").is_some()).await;
+    eventually("k is a peer", async || node.peer("k").is_some()).await;
     (endpoint, conn, send, recv)
 }

@@ -10,16 +10,19 @@ use std::{
 
 use longspan_proto::ids::{Generation, Stream};
 use longspan_relay::node::{Config, Io};
-use longspan_tests::eventually;
+use longspan_tests::{
+    controller::{Controller, Session},
+    eventually,
+    nodes::Ca,
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
 
 use super::{
-    control::{directory, free},
-    controller::{Controller, Seen},
-    world::{Ca, PATIENCE, Running, config, room},
+    control::directory,
+    world::{Running, config, room},
 };
 
 /// A connection that can fall silent: it stays open and accepts data, which is lost.
@@ -89,7 +92,7 @@ struct Lines {
 
 impl Lines {
     fn config(&self, controller: SocketAddr) -> Config {
-        let mut config = config("a", Ca::new().identity("a"));
+        let mut config = config("a", Ca::default().identity("a"));
         config.controllers = vec![format!("http://{controller}")];
         let lines = self.clone();
         config.hooks.connect = Some(Arc::new(move |tcp| {
@@ -127,14 +130,14 @@ impl Lines {
 }
 
 /// A controller and a node with an open session.
-async fn standing(lines: &Lines) -> (Controller, Running, Seen) {
-    let mut controller = Controller::start(free()).await;
+async fn standing(lines: &Lines) -> (Controller, Running, Session) {
+    let mut controller = Controller::manual();
     let running = Running::start(lines.config(controller.address)).await;
     let mut first = controller.session().await;
     first.welcome(7).await;
-    first.say(directory(&["a"])).await;
+    first.send(directory(&["a"])).await;
     let known = || running.handle.directory().borrow().nodes.len() == 1;
-    eventually("the session stands", PATIENCE, async || known()).await;
+    eventually("the session stands", async || known()).await;
     (controller, running, first)
 }
 
@@ -144,7 +147,7 @@ async fn a_new_connection_takes_over_from_a_silent_one() {
     let (mut controller, running, first) = standing(&lines).await;
     lines.silence(0, true);
     // This message is lost.
-    first.say(directory(&["a", "b"])).await;
+    first.send(directory(&["a", "b"])).await;
     let stream = Stream::new("screen").unwrap();
     let room = room();
     let claimed = running.handle.claim(&room, &stream, "teacher");
@@ -158,14 +161,9 @@ async fn a_new_connection_takes_over_from_a_silent_one() {
     let claimed = claimed.map(|claim| claim.generation);
     let over_the_new_one = (Ok(Generation(3)), Ok(()));
     assert_eq!((claimed, released), over_the_new_one);
-    second.say(directory(&["a", "b", "c"])).await;
+    second.send(directory(&["a", "b", "c"])).await;
     let known = || running.handle.directory().borrow().nodes.len() == 3;
-    eventually(
-        "what is said over the new one is heard",
-        PATIENCE,
-        async || known(),
-    )
-    .await;
+    eventually("what is said over the new one is heard", async || known()).await;
     assert!(
         lines.tell(1, |gate| gate.beside),
         "the silent one was not left before"
@@ -178,10 +176,10 @@ async fn a_silent_connection_is_kept_if_no_new_one_answers() {
     let (_controller, running, first) = standing(&lines).await;
     *lines.dead.lock().unwrap() = true;
     lines.silence(0, true);
-    eventually("others are tried", PATIENCE, async || lines.made() > 1).await;
+    eventually("others are tried", async || lines.made() > 1).await;
     lines.silence(0, false);
-    first.say(directory(&["a", "b"])).await;
+    first.send(directory(&["a", "b"])).await;
     let known = || running.handle.directory().borrow().nodes.len() == 2;
-    eventually("the session goes on", PATIENCE, async || known()).await;
+    eventually("the session goes on", async || known()).await;
     assert!(lines.tell(0, |gate| !gate.left));
 }

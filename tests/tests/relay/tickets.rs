@@ -14,9 +14,9 @@ use longspan_relay::{
     forward::LocalEvent,
     node::{CallError, CallOpen, CallStatus, Verb},
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, within};
 
-use super::world::{PATIENCE, World, counted, frame, id, metrics, next, room, soon, track};
+use super::world::{World, counted, frame, id, metrics, next, room, track};
 
 const NAMES: [&str; 3] = ["edge-1", "m", "edge-2"];
 
@@ -71,7 +71,7 @@ async fn an_edge_subscribes_only_to_rooms_that_it_was_given() {
         }
     }
     let series = "longspan_rejected_total{reason=\"ticket\"}";
-    eventually(series, PATIENCE, async || counted(series) >= 4.0).await;
+    eventually(series, async || counted(series) >= 4.0).await;
     let mut given = subscribe(ticket(&signer, "edge-2", room(), SUBSCRIBE));
     assert!(matches!(next(&mut given).await, LocalEvent::Group(_)));
 }
@@ -91,7 +91,7 @@ async fn an_edge_calls_only_for_rooms_that_it_was_given() {
         ticket,
         group: 0,
     };
-    match soon("the answer", edge.call(&relay, open(Bytes::new()))).await {
+    match within("the answer", edge.call(&relay, open(Bytes::new()))).await {
         Err(CallError::Refused {
             status, message, ..
         }) => {

@@ -1,13 +1,10 @@
 //! A backbone for one test: an operator's CA and running nodes.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::OnceLock, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, sync::OnceLock};
 
 use bytes::Bytes;
 use longspan_proto::{
-    ids::{
-        BootId, Generation, Net, NodeId, Region, Room, RoomName, Stream, Tenant, Track, TrackId,
-        Zone,
-    },
+    ids::{Generation, Net, NodeId, Region, Room, RoomName, Stream, Tenant, Track, TrackId},
     wire::{Flags, Frame, Priority, Role},
 };
 use longspan_relay::{
@@ -15,56 +12,14 @@ use longspan_relay::{
     node::{BindError, Config, Directory, Fixed, Handle, Node, NodeInfo, Subscription},
     tls::Identity,
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, nodes::Ca, within};
 use longspan_topology::routes::{Hop, Path, Routes, Version};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// The timeout of tests; nothing takes so long unless it is broken.
-pub const PATIENCE: Duration = Duration::from_secs(20);
-
 pub fn id(name: &str) -> NodeId {
     NodeId::new(name).unwrap()
-}
-
-/// An operator's certificate authority.
-pub struct Ca {
-    issuer: Issuer<'static, KeyPair>,
-    pem: String,
-}
-
-impl Ca {
-    pub fn new() -> Ca {
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let pem = params.self_signed(&key).unwrap().pem();
-        Ca {
-            issuer: Issuer::new(params, key),
-            pem,
-        }
-    }
-
-    /// A certificate for `name`.
-    pub fn identity(&self, name: &str) -> Identity {
-        self.identity_with(name, None)
-    }
-
-    /// The same for one role only, `longspan:relay` or `longspan:edge`.
-    pub fn identity_with(&self, name: &str, role: Option<&str>) -> Identity {
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-        let role = role.map(|role| SanType::URI(role.try_into().unwrap()));
-        params.subject_alt_names.extend(role);
-        let cert = params.signed_by(&key, &self.issuer).unwrap();
-        Identity::Pem {
-            ca: self.pem.clone(),
-            cert: cert.pem(),
-            key: key.serialize_pem(),
-        }
-    }
 }
 
 pub struct Running {
@@ -85,7 +40,7 @@ impl Running {
                 }
             }
         };
-        Running::run(soon("the port", bind).await, config)
+        Running::run(within("the port", bind).await, config)
     }
 
     /// Runs a node that was bound with `config`.
@@ -104,10 +59,7 @@ impl Running {
     /// Closes the node in an orderly way.
     pub async fn stop(self) {
         self.shutdown.cancel();
-        tokio::time::timeout(PATIENCE, self.task)
-            .await
-            .expect("a node closes in time")
-            .unwrap();
+        within("a node closes", self.task).await.unwrap();
     }
 
     /// The debug state of a peer; `None` while it is not connected.
@@ -140,7 +92,7 @@ impl World {
 
     /// The nodes of a chain, which do not know of each other yet.
     pub async fn unconnected(names: &[&'static str], adjust: impl Fn(Config) -> Config) -> World {
-        let ca = Ca::new();
+        let ca = Ca::default();
         let mut nodes = BTreeMap::new();
         for (at, name) in names.iter().enumerate() {
             let mut config = config(name, ca.identity(name));
@@ -205,12 +157,7 @@ impl World {
     /// Waits until both ends are connected.
     pub async fn connected(&self, a: &str, b: &str) {
         let both = || self.nodes[a].peer(b).is_some() && self.nodes[b].peer(a).is_some();
-        eventually(
-            &format!("{a} and {b} are connected"),
-            PATIENCE,
-            async || both(),
-        )
-        .await;
+        eventually(&format!("{a} and {b} are connected"), async || both()).await;
     }
 }
 
@@ -242,28 +189,7 @@ fn role(name: &str) -> Role {
 }
 
 pub fn info(name: &str, address: SocketAddr) -> NodeInfo {
-    NodeInfo {
-        id: id(name),
-        role: role(name),
-        boot: BootId(0),
-        region: Region::new("r").unwrap(),
-        zone: Zone::new("r").unwrap(),
-        country: String::new(),
-        city: String::new(),
-        lat: 0.0,
-        lon: 0.0,
-        quic: vec![address],
-        nets: Vec::new(),
-        http_url: String::new(),
-        rtmp_url: String::new(),
-        admin_url: String::new(),
-        version: String::new(),
-        features: 0,
-        attached: Vec::new(),
-        draining: false,
-        cordoned: false,
-        drain_left: Duration::ZERO,
-    }
+    longspan_tests::nodes::info(&id(name), role(name), "r", address)
 }
 
 /// The table of one node of a chain. Edges are reached over their relay.
@@ -298,13 +224,6 @@ pub fn chain_routes(names: &[&'static str], me: usize) -> Routes {
         routes.paths.insert(id(name), vec![Path { hops, cost_us }]);
     }
     routes
-}
-
-/// Waits for a future, with a timeout.
-pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future)
-        .await
-        .unwrap_or_else(|_| panic!("never came: {what}"))
 }
 
 pub fn room() -> RoomName {
@@ -344,7 +263,7 @@ pub fn frame(group: u64, index: u64, len: usize) -> Frame {
 /// The next event about groups or frames.
 pub async fn next(subscription: &mut Subscription) -> LocalEvent {
     loop {
-        match soon("an event", subscription.next()).await {
+        match within("an event", subscription.next()).await {
             Some(LocalEvent::Path(_)) => {}
             Some(event) => return event,
             None => panic!("the subscription ended"),

@@ -1,17 +1,15 @@
 //! Several controllers over one etcd: the leading one is killed under a running lesson.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use longspan_tests::eventually;
+use longspan_tests::{etcd::Etcd, eventually, process::signal};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::kit::{
     controllers::{Controller, TOKEN, start},
-    etcd::Etcd,
     flv::{Viewer, runs_on},
     media,
-    process::signal,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,11 +23,7 @@ async fn the_leading_controller_is_killed_and_no_route_changes() {
     let to = backbone.region("sg");
     let url = format!("{}/live/class/teacher.flv", to.http);
     let _publisher = media::publish(&format!("{}/live/class/teacher", from.rtmp), None);
-    let patience = Duration::from_secs(60);
-    let mut viewer = eventually("a viewer in Singapore", patience, async || {
-        Viewer::open(&url).await.ok()
-    })
-    .await;
+    let mut viewer = Viewer::once_live(&url).await;
     runs_on(&mut viewer, 5_000).await;
     let before = backbone.api("/api/v1/topology").await["routes"].clone();
     let way = backbone.path("sg", "class", "teacher").await;
@@ -46,21 +40,17 @@ async fn the_leading_controller_is_killed_and_no_route_changes() {
         }
         None
     };
-    let (leader, _) = eventually("another controller leads", patience, next).await;
+    let (leader, _) = eventually("another controller leads", next).await;
     println!(
         "another controller leads {:?} after kill -9",
         killed.elapsed()
     );
-    let nodes = eventually(
-        "all nodes came to it, and took its table",
-        patience,
-        async || {
-            let nodes = leader.leads("/api/v1/nodes").await?;
-            let all = nodes.as_array()?.iter();
-            let is_in = |n: &Value| n["up"] == true && n["table_acked"].is_string();
-            (nodes.as_array()?.len() == 6 && all.clone().all(is_in)).then_some(nodes)
-        },
-    )
+    let nodes = eventually("all nodes came to it, and took its table", async || {
+        let nodes = leader.leads("/api/v1/nodes").await?;
+        let all = nodes.as_array()?.iter();
+        let is_in = |n: &Value| n["up"] == true && n["table_acked"].is_string();
+        (nodes.as_array()?.len() == 6 && all.clone().all(is_in)).then_some(nodes)
+    })
     .await;
     println!(
         "all {} nodes are back after {:?}",

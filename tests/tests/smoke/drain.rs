@@ -1,7 +1,5 @@
 //! A relay is drained under a running lesson.
 
-use std::time::Duration;
-
 use longspan_tests::eventually;
 use serde_json::Value;
 
@@ -19,18 +17,15 @@ async fn a_relay_is_drained_and_its_viewers_continue() {
     let url = format!("{}/live/class/teacher.flv", backbone.region("sg").http);
     let near = format!("{}/live/class/teacher.flv", hk.http);
     let _publisher = media::publish(&format!("{}/live/class/teacher", from.rtmp), None);
-    let patience = Duration::from_secs(60);
-    let open = async |url: &str| {
-        eventually("a viewer", patience, async || Viewer::open(url).await.ok()).await
-    };
+    let open = async |url: &str| Viewer::once_live(url).await;
     let (mut viewer, mut in_hk) = (open(&url).await, open(&near).await);
     runs_on(&mut viewer, 3_000).await;
     runs_on(&mut in_hk, 1_000).await;
 
     let no_spare = "left with 2 of 3 replicas";
-    eventually("the dry run warns", patience, async || {
+    eventually("the dry run warns", async || {
         let (_, plan, _) = backbone.run(&["node", "drain", &hk.relay, "--dry-run"]);
-        plan.contains(no_spare).then_some(())
+        plan.contains(no_spare)
     })
     .await;
     let plan = backbone.run(&["node", "drain", &hk.relay, "--dry-run", "-o", "json"]);
@@ -89,9 +84,8 @@ async fn a_relay_is_drained_and_its_viewers_continue() {
     let audit = backbone.run(&["audit", "ls"]);
     assert!(audit.1.contains("new cables"), "{}", audit.1);
 
-    let (code, _, errors) = backbone.run(&["node", "undrain", &hk.relay, "--reason", "done"]);
-    assert_eq!(code, 0, "{errors}");
-    eventually("the edge comes back", patience, async || {
+    backbone.run_ok(&["node", "undrain", &hk.relay, "--reason", "done"]);
+    eventually("the edge comes back", async || {
         let nodes = backbone.api("/api/v1/nodes").await;
         let all = nodes.as_array()?.iter();
         let edge = all.clone().find(|n| n["id"] == hk.edge.as_str())?;

@@ -2,12 +2,14 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use longspan_tests::eventually;
+use longspan_tests::{
+    eventually,
+    http::{self, metric},
+};
 
 use crate::kit::{
     backbone::Backbone,
     flv::Viewer,
-    http::{self, metric},
     media::{self, assert_same_run},
 };
 
@@ -24,17 +26,10 @@ async fn it_arrives_bit_exact_over_two_relays_and_follows_a_changed_link() {
         &format!("{}/live/class/teacher", from.rtmp),
         Some(&file("sent.flv")),
     );
-    eventually(
-        "the stream is known at the far edge",
-        Duration::from_secs(30),
-        async || {
-            let room = backbone.room("sg", "class").await;
-            room["streams"]
-                .as_array()
-                .is_some_and(|s| !s.is_empty())
-                .then_some(())
-        },
-    )
+    eventually("the stream is known at the far edge", async || {
+        let room = backbone.room("sg", "class").await;
+        room["streams"].as_array().is_some_and(|s| !s.is_empty())
+    })
     .await;
 
     let kinds = [
@@ -48,29 +43,24 @@ async fn it_arrives_bit_exact_over_two_relays_and_follows_a_changed_link() {
         .collect();
 
     let best = ["cn-beijing", "cn-shanghai", "hk", "sg"];
-    eventually(
-        "the path over Shanghai and Hong Kong",
-        Duration::from_secs(30),
-        async || (backbone.path("sg", "class", "teacher").await == best).then_some(()),
-    )
+    eventually("the path over Shanghai and Hong Kong", async || {
+        backbone.path("sg", "class", "teacher").await == best
+    })
     .await;
 
     let added = added_delay(&from.http, &to.http).await;
     eprintln!("Singapore sees a tag {added:?} after Beijing (90 ms of it are the path's)");
 
     for player in &mut players {
-        let status = tokio::task::block_in_place(|| player.wait(Duration::from_secs(90)));
+        let status = tokio::task::block_in_place(|| player.wait());
         assert!(status.success(), "a player ended with {status}");
     }
 
     // Each relay on the way says that it carried the lesson.
     for pair in best.windows(2) {
         let (here, next) = (backbone.region(pair[0]), backbone.region(pair[1]));
-        let text = http::get(&format!("{}/metrics", here.relay_admin))
-            .await
-            .expect("metrics")
-            .body;
-        let text = String::from_utf8_lossy(&text);
+        let metrics = http::get_ok(&format!("{}/metrics", here.relay_admin)).await;
+        let text = metrics.text();
         let frames = metric(&text, "longspan_frames_forwarded_total", &[]).unwrap_or(0.0);
         assert!(frames >= 300.0, "{}: {frames} frames forwarded", here.relay);
         let labels = [
@@ -89,26 +79,16 @@ async fn it_arrives_bit_exact_over_two_relays_and_follows_a_changed_link() {
     }
 
     // A slower link: the route changes while the lesson runs.
-    let (code, _, errors) = backbone.run(&[
-        "lab",
-        "link",
-        "degrade",
-        "cn-shanghai",
-        "hk",
-        "--delay",
-        "300ms",
-    ]);
-    assert_eq!(code, 0, "{errors}");
-    eventually("another path", Duration::from_secs(40), async || {
+    backbone.run_line("lab link degrade cn-shanghai hk --delay 300ms");
+    eventually("another path", async || {
         let path = backbone.path("sg", "class", "teacher").await;
-        (path.first().is_some_and(|r| r == "cn-beijing")
-            && !path.windows(2).any(|w| w == ["cn-shanghai", "hk"]))
-        .then_some(())
+        path.first().is_some_and(|r| r == "cn-beijing")
+            && !path.windows(2).any(|w| w == ["cn-shanghai", "hk"])
     })
     .await;
 
     publisher.signal("INT");
-    tokio::task::block_in_place(|| publisher.wait(Duration::from_secs(20)));
+    tokio::task::block_in_place(|| publisher.wait());
     media::list(&file("sent.flv"), &file("sent"));
     let sent = media::packets(&file("sent"));
     for (kind, _) in &kinds {
@@ -131,17 +111,11 @@ async fn added_delay(near: &str, far: &str) -> Duration {
             .expect("a viewer");
         // The first ones come out of a cache.
         for _ in 0..60 {
-            viewer
-                .next_video(Duration::from_secs(20))
-                .await
-                .expect("pictures");
+            viewer.next_video().await.expect("pictures");
         }
         let mut seen = HashMap::new();
         for _ in 0..160 {
-            let tag = viewer
-                .next_video(Duration::from_secs(20))
-                .await
-                .expect("pictures");
+            let tag = viewer.next_video().await.expect("pictures");
             seen.insert(tag.timestamp, tag.arrived);
         }
         seen

@@ -1,10 +1,11 @@
 //! The first requests after `up`, or a node that has restarted, reports that it is ready. None is repeated.
 
+use longspan_tests::http;
 use serde_json::json;
 use tokio::process::Command;
 
 use crate::{
-    kit::{backbone::Backbone, http},
+    kit::backbone::Backbone,
     structure::root,
     system::{
         recording::run,

@@ -1,34 +1,29 @@
 //! A relay is restarted under a running lesson.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
-use longspan_tests::eventually;
+use longspan_tests::{
+    eventually, http,
+    process::{is_alive, signal},
+};
 
 use crate::kit::{
     backbone::Backbone,
     flv::{Viewer, runs_on},
-    http,
-    process::signal,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
 pub const REGIONS: [&str; 3] = ["hk", "sg", "cn-shanghai"];
 
 pub async fn watch(backbone: &Backbone, region: &str) -> Viewer {
     let url = format!("{}/live/lesson/teacher.flv", backbone.region(region).http);
-    eventually("a viewer", PATIENCE, async || Viewer::open(&url).await.ok()).await
+    Viewer::once_live(&url).await
 }
 
 /// Ends a node as a service manager does, and waits until it is gone.
 pub async fn stop(backbone: &Backbone, node: &str) {
     let pid = backbone.child(node);
     signal(pid, "TERM");
-    let is_gone = async || {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // Its parent may not have taken note of its end yet.
-        (stat.is_empty() || stat.contains(") Z ")).then_some(())
-    };
-    eventually("the node's end", PATIENCE, is_gone).await;
+    eventually("the node's end", async || !is_alive(pid)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,7 +50,6 @@ async fn a_relay_restarts_and_its_neighbours_have_left_it_before() {
     }
     // None was left with a closed connection.
     assert!(!causes.contains("\"closed\""), "{causes:?}");
-    let (code, _, errors) = backbone.run(&["lab", "node", "restart", &relay]);
-    assert_eq!(code, 0, "{errors}");
+    backbone.run_ok(&["lab", "node", "restart", &relay]);
     runs_on(&mut viewer, 3_000).await;
 }

@@ -1,18 +1,14 @@
 //! Publishers that come back, and publishers that want what another has.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, process::signal};
 
 use crate::kit::{
     backbone::Backbone,
     flv::Viewer,
-    http,
     media::{Publisher, runs},
-    process::signal,
 };
-
-const BOUND: Duration = Duration::from_secs(40);
 
 /// Pictures that make sure that something goes on.
 const MORE: usize = 90;
@@ -28,14 +24,14 @@ async fn viewers_go_on_with_the_next_generation() {
     let mut first = publish("cn-shanghai", 0);
     let watch = async |region: &str| {
         let url = format!("{}/live/class/teacher.flv", backbone.region(region).http);
-        let viewer = eventually("a viewer", BOUND, async || Viewer::open(&url).await.ok()).await;
+        let viewer = Viewer::once_live(&url).await;
         viewer.record()
     };
     let (near, far) = (watch("cn-shanghai").await, watch("sg").await);
     let sees = async |pictures: usize| {
-        eventually("pictures go on", BOUND, async || {
+        eventually("pictures go on", async || {
             let seen = [near.pictures().len(), far.pictures().len()];
-            seen.iter().all(|seen| *seen >= pictures).then_some(())
+            seen.iter().all(|seen| *seen >= pictures)
         })
         .await;
     };
@@ -43,15 +39,15 @@ async fn viewers_go_on_with_the_next_generation() {
 
     // Killed, and back at the same edge: the connections of the viewers stay.
     first.process.signal("KILL");
-    let _ = first.process.wait(BOUND);
+    let _ = first.process.wait();
     let mut second = publish("cn-shanghai", 90);
-    let key = eventually("its first key frame", BOUND, async || {
+    let key = eventually("its first key frame", async || {
         second.pictures().into_iter().next()
     })
     .await;
     let mut ends = Vec::new();
     for (what, viewer) in [("the same edge", &near), ("two relays on", &far)] {
-        let seen = eventually("the new publisher's pictures", BOUND, async || {
+        let seen = eventually("the new publisher's pictures", async || {
             let pictures = viewer.pictures();
             pictures.into_iter().find(|tag| tag.body == key.body)
         })
@@ -64,16 +60,16 @@ async fn viewers_go_on_with_the_next_generation() {
     // At another edge while the second still sends: the newer one wins.
     sees(ends.into_iter().max().unwrap_or(0) + MORE).await;
     let third = publish("hk", 180);
-    eventually("the older publisher is sent away", BOUND, async || {
-        (!second.process.is_running()).then_some(())
+    eventually("the older publisher is sent away", async || {
+        !second.process.is_running()
     })
     .await;
-    let key = eventually("its first key frame", BOUND, async || {
+    let key = eventually("its first key frame", async || {
         third.pictures().into_iter().next()
     })
     .await;
     for viewer in [&near, &far] {
-        eventually("the third publisher's pictures", BOUND, async || {
+        eventually("the third publisher's pictures", async || {
             let pictures = viewer.pictures();
             let at = pictures.iter().position(|tag| tag.body == key.body)?;
             (pictures.len() - at >= MORE).then_some(())
@@ -103,13 +99,13 @@ impl School {
     async fn open(regions: &[&str]) -> School {
         let backbone = Backbone::start(&["--no-sample", "--regions", &regions.join(",")]);
         let school = School { backbone };
-        school.longspan(&["key", "create", "--id", "school"]);
+        school.backbone.run_ok(&["key", "create", "--id", "school"]);
         for region in regions {
             let edge = school.backbone.region(region);
             let config = school.backbone.data().join("nodes").join(&edge.edge);
             close(&config.join("config.toml"));
             signal(school.backbone.child(&edge.edge), "HUP");
-            eventually("the edge asks for a token", BOUND, async || {
+            eventually("the edge asks for a token", async || {
                 let answer = http::get(&format!("{}/rooms/class", edge.http))
                     .await
                     .ok()?;
@@ -120,17 +116,11 @@ impl School {
         school
     }
 
-    fn longspan(&self, args: &[&str]) -> String {
-        let (code, out, errors) = self.backbone.run(args);
-        assert_eq!(code, 0, "{args:?}: {errors}");
-        out
-    }
-
     /// A token for the room `class`.
     fn token(&self, identity: &str, may: &[&str]) -> String {
         let mint = ["key", "token", "--id", "school", "--room", "class"];
         let args = [&mint[..], &["--identity", identity], may].concat();
-        self.longspan(&args).trim().to_owned()
+        self.backbone.run_ok(&args).trim().to_owned()
     }
 
     fn publish(&self, region: &str, hue: u32, access: &str) -> Publisher {
@@ -169,12 +159,10 @@ async fn one_identity_takes_over_and_another_is_refused() {
         school.backbone.region("sg").http,
         with(&watcher)
     );
-    let viewer = eventually("a viewer", BOUND, async || Viewer::open(&url).await.ok())
-        .await
-        .record();
+    let viewer = Viewer::once_live(&url).await.record();
     let sees = async |pictures: usize| {
-        eventually("pictures go on", BOUND, async || {
-            (viewer.pictures().len() >= pictures).then_some(())
+        eventually("pictures go on", async || {
+            viewer.pictures().len() >= pictures
         })
         .await;
     };
@@ -191,10 +179,7 @@ async fn one_identity_takes_over_and_another_is_refused() {
         ("hk", &with("garbage"), "the token is not valid"),
     ] {
         let mut other = school.publish(region, 90, access);
-        eventually(why, BOUND, async || {
-            (!other.process.is_running()).then_some(())
-        })
-        .await;
+        eventually(why, async || !other.process.is_running()).await;
         let said = other.last_words();
         assert!(said.contains(why), "{said}");
         others.push(other);
@@ -220,22 +205,22 @@ async fn one_identity_takes_over_and_another_is_refused() {
 
     // The same identity, at another edge.
     let second = school.publish("hk", 180, &anna);
-    eventually("the older publisher is sent away", BOUND, async || {
-        (!first.process.is_running()).then_some(())
+    eventually("the older publisher is sent away", async || {
+        !first.process.is_running()
     })
     .await;
     assert!(first.last_words().contains("took over the stream"));
-    let next = eventually("the next generation", BOUND, async || {
+    let next = eventually("the next generation", async || {
         let now = school.generation("sg", &watcher).await;
         now.filter(|now| *now != before)
     })
     .await;
     assert!(number(&next) > number(&before), "{before}, then {next}");
-    let key = eventually("its first key frame", BOUND, async || {
+    let key = eventually("its first key frame", async || {
         second.pictures().into_iter().next()
     })
     .await;
-    eventually("the second publisher's pictures", BOUND, async || {
+    eventually("the second publisher's pictures", async || {
         let pictures = viewer.pictures();
         let at = pictures.iter().position(|tag| tag.body == key.body)?;
         (pictures.len() - at >= MORE).then_some(())
@@ -250,10 +235,7 @@ async fn one_identity_takes_over_and_another_is_refused() {
 
     // Whoever had it first may still be refused: the claim is the second publisher's now.
     let mut bert = school.publish("sg", 90, &bert);
-    eventually("refused still", BOUND, async || {
-        (!bert.process.is_running()).then_some(())
-    })
-    .await;
+    eventually("refused still", async || !bert.process.is_running()).await;
     assert!(bert.last_words().contains("already has a publisher"));
 }
 

@@ -1,23 +1,21 @@
 //! A platform's backend on a running backbone: the commands for tenants and rooms, and `examples/backend`.
 
-use std::{fs, time::Duration};
+use std::fs;
 
-use futures_util::{SinkExt, StreamExt};
-use longspan_tests::eventually;
-use serde_json::{Value, json};
-use tokio_tungstenite::{
-    connect_async,
-    tungstenite::{Message, client::IntoClientRequest},
+use longspan_tests::{
+    eventually, http,
+    process::{Process, stdout_of},
 };
-use tokio_util::task::AbortOnDropHandle;
+use serde_json::{Value, json};
 
-use super::generated_client::{generate, python, stdout_of};
+use super::{
+    generated_client::{generate, python},
+    tenants::Socket,
+};
 use crate::{
-    kit::{backbone::Backbone, command::longspan, http, process::Process},
+    kit::{backbone::Backbone, command::longspan},
     structure::root,
 };
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A backbone with the tenant `school`, and all that the tenant's backend is given.
 struct School {
@@ -34,8 +32,12 @@ impl School {
             app_token: String::new(),
             key: Value::Null,
         };
-        school.admin("tenant create school --rooms 5 --messages 500");
-        let token = school.admin("api-token create backend --role app --tenant school");
+        school
+            .backbone
+            .run_line("tenant create school --rooms 5 --messages 500");
+        let token = school
+            .backbone
+            .run_line("api-token create backend --role app --tenant school");
         school.app_token = token.trim().to_owned();
         school.key = school.json("key create");
         school
@@ -47,12 +49,6 @@ impl School {
 
     fn key(&self, field: &str) -> &str {
         self.key[field].as_str().expect("text")
-    }
-
-    fn admin(&self, line: &str) -> String {
-        let (code, out, errors) = self.backbone.run(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(code, 0, "{line}: {errors}");
-        out
     }
 
     /// Runs a command with only the `app` token. Returns its exit code, and stdout followed by stderr.
@@ -93,34 +89,16 @@ impl School {
     }
 
     /// Joins the room's messages, and waits until the identity is listed. The returned task keeps the member there.
-    async fn join(&self, token: &str, identity: &str) -> AbortOnDropHandle<()> {
-        let edge = self.backbone.region("hk").http.replacen("http", "ws", 1);
-        let mut socket = eventually("the edge accepts members", PATIENCE, async || {
-            let url = format!("{edge}/rooms/math/messages?token={token}");
-            let mut request = url.into_client_request().expect("a URL");
-            let protocol = "longspan.v1+json".parse().expect("a header");
-            request
-                .headers_mut()
-                .insert("sec-websocket-protocol", protocol);
-            connect_async(request).await.ok().map(|(socket, _)| socket)
-        })
-        .await;
-        let hello = json!({"t": "hello", "session": "1".repeat(32)}).to_string();
-        socket.send(Message::text(hello)).await.expect("sent");
-        let welcome = socket.next().await.expect("a reply").expect("a message");
-        assert!(
-            welcome.to_string().contains(r#""t":"welcome""#),
-            "{welcome}"
-        );
-        // Reading answers the edge's pings; it disconnects a member that does not.
-        let reader = tokio::spawn(async move { while let Some(Ok(_)) = socket.next().await {} });
-        eventually("the participant is listed", PATIENCE, async || {
+    async fn join(&self, token: &str, identity: &str) -> Socket {
+        let edge = self.backbone.region("hk").http;
+        let socket = Socket::once_admitted(&edge, "math", token).await;
+        eventually("the participant is listed", async || {
             let all = self.json("participant ls math");
             let mut all = all["participants"].as_array()?.iter();
             all.any(|it| it["identity"] == identity).then_some(())
         })
         .await;
-        AbortOnDropHandle::new(reader)
+        socket
     }
 }
 
@@ -133,7 +111,9 @@ fn assert_has(out: &str, words: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_app_token_controls_its_rooms_and_nothing_else() {
     let school = School::start();
-    school.admin("tenant set school --viewers 9 --unlimited rooms");
+    school
+        .backbone
+        .run_line("tenant set school --viewers 9 --unlimited rooms");
     let tenant = school.app("tenant show school");
     assert_has(&tenant, "Retained messages: 500");
     assert_has(
@@ -141,7 +121,10 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
         "rooms 0 unlimited publishers 0 unlimited viewers 0 9",
     );
     assert_eq!(school.json("tenant ls").as_array().map(Vec::len), Some(1));
-    assert_has(&school.admin("api-token ls"), "backend app school");
+    assert_has(
+        &school.backbone.run_line("api-token ls"),
+        "backend app school",
+    );
 
     school.app("room create art");
     school.app("room create math --max-participants 30 --end-when-empty 5m --metadata \x1b[2J");
@@ -177,7 +160,7 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
     school.app("room end math");
     assert_eq!(school.refusal(&token).await, "room_ended");
     assert_has(&school.app("room show math"), "State: ended");
-    let audit = school.admin("audit ls");
+    let audit = school.backbone.run_line("audit ls");
     assert!(
         audit.contains("token:backend") && !audit.contains('\x1b'),
         "{audit}"
@@ -194,7 +177,9 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
     school.app(&format!("key revoke {}", school.key("id")));
     assert_eq!(school.refusal(&token).await, "token_invalid");
 
-    school.admin("key create --tenant school --id old");
+    school
+        .backbone
+        .run_line("key create --tenant school --id old");
     for line in [
         "key bind old --tenant school",
         "room end math --tenant default",
@@ -205,13 +190,13 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
         assert_eq!(code, Some(4), "{line}: {out}");
     }
     // Binding is idempotent, and never moves a key to another tenant.
-    school.admin("key bind old --tenant school");
+    school.backbone.run_line("key bind old --tenant school");
     let rebind = ["key", "bind", "old", "--tenant", "default"];
     assert_eq!(school.backbone.run(&rebind).0, 4);
     assert_has(&school.app("key ls --tenant school"), "old school secret");
-    school.admin("api-token revoke backend");
+    school.backbone.run_line("api-token revoke backend");
     assert_eq!(school.try_app("room ls").0, Some(4));
-    school.admin("tenant rm school --force");
+    school.backbone.run_line("tenant rm school --force");
     assert_eq!(school.backbone.run(&["tenant", "show", "school"]).0, 3);
 }
 
@@ -244,7 +229,7 @@ async fn the_example_runs_a_class() {
     let _receiver = Process::spawn("backend.py listen", example("listen").stdout(file));
     let printed = async |text: &str| {
         let check = async || fs::read_to_string(&log).ok().filter(|it| it.contains(text));
-        eventually(text, PATIENCE, check).await
+        eventually(text, check).await
     };
     printed("listening").await;
 

@@ -10,14 +10,16 @@ use std::{
     time::Duration,
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::resident};
 
 use crate::kit::{
     backbone::Backbone,
     flv::{Viewer, may_follow_a_gap},
     media,
-    process::resident,
 };
+
+/// No viewer waits longer for its next frame.
+const FRAME_DEADLINE: Duration = Duration::from_secs(20);
 
 /// What a stalled viewer may cost the edge.
 const STALLED: u64 = 8 << 20;
@@ -40,11 +42,8 @@ async fn one_that_stops_reading_costs_the_others_nothing() {
         None,
     );
     let url = format!("{}/live/crowd/teacher.flv", edge.http);
-    let mut first = eventually("the first viewer", Duration::from_secs(30), async || {
-        Viewer::open(&url).await.ok()
-    })
-    .await;
-    assert!(first.next_video(Duration::from_secs(10)).await.is_some());
+    let mut first = Viewer::once_live(&url).await;
+    assert!(first.next_video().await.is_some());
 
     let pictures = Arc::new(AtomicU64::new(0));
     let broken = Arc::new(AtomicU64::new(0));
@@ -54,7 +53,9 @@ async fn one_that_stops_reading_costs_the_others_nothing() {
         crowd.spawn(async move {
             let mut viewer = Viewer::open(&url).await.expect("a place for every viewer");
             let mut last = None;
-            while let Some(tag) = viewer.next_video(Duration::from_secs(20)).await {
+            while let Ok(Some(tag)) =
+                tokio::time::timeout(FRAME_DEADLINE, viewer.next_video()).await
+            {
                 // B-frames do not disturb decoding order: 30 pictures a second, each 33 or 34 ms on.
                 if last.is_some_and(|last| {
                     tag.timestamp <= last
@@ -70,8 +71,8 @@ async fn one_that_stops_reading_costs_the_others_nothing() {
     }
     let per_viewer = 30;
     let watched = |seconds: u64| seconds * per_viewer * viewers() as u64 * 9 / 10;
-    eventually("everybody watches", Duration::from_secs(120), async || {
-        (pictures.load(Ordering::Relaxed) > watched(3)).then_some(())
+    eventually("everybody watches", async || {
+        pictures.load(Ordering::Relaxed) > watched(3)
     })
     .await;
 
@@ -79,11 +80,9 @@ async fn one_that_stops_reading_costs_the_others_nothing() {
     let before = resident(pid);
     let stalled = stall(&url);
     let mark = pictures.load(Ordering::Relaxed);
-    eventually(
-        "the others watch on",
-        Duration::from_secs(120),
-        async || (pictures.load(Ordering::Relaxed) > mark + watched(15)).then_some(()),
-    )
+    eventually("the others watch on", async || {
+        pictures.load(Ordering::Relaxed) > mark + watched(15)
+    })
     .await;
     let after = resident(pid);
     drop(stalled);

@@ -1,21 +1,22 @@
 //! An edge is drained: under members who talk, and with a publisher who stays.
 
-use std::{collections::VecDeque, process::Command, time::Duration};
+use std::{collections::VecDeque, time::Duration};
 
-use longspan_tests::eventually;
+use longspan_tests::{
+    eventually, http, process,
+    websocket::{self, WebSocket},
+    within,
+};
 use serde_json::{Value, json};
-use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
-use tokio_tungstenite::{connect_async, tungstenite};
+use tokio::{sync::oneshot, task::JoinHandle};
 
 use crate::kit::{
     backbone::Backbone,
-    command::binary,
     flv::{Viewer, runs_on},
-    http, media,
+    media,
     member::Member,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// Between two tries of a member that goes elsewhere.
 const PAUSE: Duration = Duration::from_millis(50);
 const ROOM: &str = "talk";
@@ -70,8 +71,7 @@ impl Roamer {
                 self.waiting.push_back(self.n);
                 self.say(self.n).await;
             }
-            let word = timeout(PATIENCE, self.member.next()).await;
-            let word = word.expect("a word in time");
+            let word = within("a message", self.member.next()).await;
             let word = word.expect("no edge closes on a member that goes when it is told");
             self.take(word).await;
             if self.acked >= BEFORE
@@ -124,9 +124,9 @@ impl Roamer {
                 }
             }
         };
-        let member = timeout(PATIENCE, going).await;
+        let member = within("a place elsewhere", going).await;
         // The one before is left when the next is there.
-        self.member = member.expect("a place elsewhere");
+        self.member = member;
         self.went.push(url.to_owned());
         for n in self.waiting.clone() {
             self.say(n).await;
@@ -136,16 +136,8 @@ impl Roamer {
 
 /// Runs an operator's command beside the test.
 fn beside(backbone: &Backbone, args: &[&str]) -> JoinHandle<(i32, String, String)> {
-    let mut command = Command::new(binary());
-    command.args(args).env("LONGSPAN_DATA_DIR", backbone.data());
-    tokio::task::spawn_blocking(move || {
-        let output = command.output().expect("longspan runs");
-        (
-            output.status.code().unwrap_or(-1),
-            String::from_utf8_lossy(&output.stdout).into_owned(),
-            String::from_utf8_lossy(&output.stderr).into_owned(),
-        )
-    })
+    let mut command = backbone.command(args);
+    tokio::task::spawn_blocking(move || process::run(&mut command))
 }
 
 async fn state(backbone: &Backbone, id: &str) -> Value {
@@ -154,15 +146,10 @@ async fn state(backbone: &Backbone, id: &str) -> Value {
 
 /// What the edge answers to a member it does not take.
 async fn refusal(http: &str) -> Option<Value> {
-    let url = format!("{}/rooms/{ROOM}/messages", http.replacen("http", "ws", 1));
-    match connect_async(url).await {
-        Err(tungstenite::Error::Http(answer)) => {
-            assert_eq!(answer.status(), 503);
-            let body = answer.body().as_deref().unwrap_or_default();
-            Some(serde_json::from_slice(body).expect("JSON"))
-        }
-        _ => None,
-    }
+    let socket = WebSocket::connect(&format!("{http}/rooms/{ROOM}/messages"), &[]).await;
+    let answer = websocket::refusal(socket.err()?);
+    assert_eq!(answer.status, 503);
+    Some(answer.json())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -182,8 +169,8 @@ async fn its_members_move_and_lose_and_repeat_nothing() {
         begun.push(told);
     }
     for told in begun {
-        let told = timeout(PATIENCE, told).await;
-        told.expect("they talk").expect("they run");
+        let told = within("they talk", told).await;
+        told.expect("they run");
     }
 
     let plan = backbone.run(&["node", "drain", &hk.edge, "--dry-run", "-o", "json"]);
@@ -213,9 +200,7 @@ async fn its_members_move_and_lose_and_repeat_nothing() {
 
     let mut order: Option<Vec<(u64, u64)>> = None;
     for (who, talked) in talking.into_iter().enumerate() {
-        let talked = timeout(PATIENCE, talked)
-            .await
-            .expect("they come to an end");
+        let talked = within("they come to an end", talked).await;
         let roamer = talked.unwrap_or_else(|e| panic!("member {who}: {e}"));
         let went = usize::from(!roamer.stays);
         assert_eq!(roamer.went.len(), went, "it moved: {:?}", roamer.went);
@@ -257,9 +242,8 @@ async fn its_members_move_and_lose_and_repeat_nothing() {
         "{listed:?}"
     );
 
-    let (code, _, errors) = backbone.run(&["node", "undrain", &hk.edge, "--reason", "done"]);
-    assert_eq!(code, 0, "{errors}");
-    let mut back = eventually("newcomers are let in", PATIENCE, async || {
+    backbone.run_ok(&["node", "undrain", &hk.edge, "--reason", "done"]);
+    let mut back = eventually("newcomers are let in", async || {
         Member::try_join(&hk.http, ROOM, &"0f".repeat(16)).await
     })
     .await;
@@ -280,7 +264,7 @@ async fn its_publisher_stays_its_viewer_has_until_the_deadline_and_the_last_edge
     let _publisher = media::publish(&format!("{}/live/class/teacher", hk.rtmp), None);
     let open = async |http: &str| {
         let url = format!("{http}/live/class/teacher.flv");
-        eventually("a viewer", PATIENCE, async || Viewer::open(&url).await.ok()).await
+        Viewer::once_live(&url).await
     };
     let (mut near, mut far) = (open(&hk.http).await, open(&sg.http).await);
     runs_on(&mut near, 1_000).await;

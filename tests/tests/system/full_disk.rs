@@ -1,20 +1,18 @@
 //! The disks of relays are full, and have room again: rooms go on as soon as they can, with all that was acknowledged,
 //! and lessons notice nothing.
 
-use std::{fs::OpenOptions, io::Write, path::Path, time::Duration};
+use std::{fs::OpenOptions, io::Write, path::Path};
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http};
 use serde_json::{Value, json};
 
 use crate::kit::{
     backbone::{Backbone, Region},
     flv::{Viewer, runs_on},
-    http,
     member::Member,
 };
 
 const REGIONS: [&str; 3] = ["hk", "sg", "jp-tokyo"];
-const PATIENCE: Duration = Duration::from_secs(60);
 const FULL: &str = "No space left on device";
 
 /// Takes all the room that there is.
@@ -71,10 +69,7 @@ impl Talker {
 async fn ready(relay: &Region) -> (u16, String) {
     let answer = http::get(&format!("{}/readyz", relay.relay_admin)).await;
     let answer = answer.expect("the relay answers");
-    (
-        answer.status,
-        String::from_utf8_lossy(&answer.body).into_owned(),
-    )
+    (answer.status, answer.text().into_owned())
 }
 
 /// Whether a relay leads the group of the only room.
@@ -89,10 +84,7 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
     let backbone = Backbone::start_on_small_disks(&["--regions", &REGIONS.join(",")], &REGIONS);
     let relays = REGIONS.map(|name| backbone.region(name));
     let lesson = format!("{}/live/lesson/teacher.flv", relays[1].http);
-    let mut viewer = eventually("a viewer", PATIENCE, async || {
-        Viewer::open(&lesson).await.ok()
-    })
-    .await;
+    let mut viewer = Viewer::once_live(&lesson).await;
     let session = "0a".repeat(16);
     let member = Member::join(&relays[0].http, "talk", &session).await;
     let mut talker = Talker {
@@ -103,7 +95,7 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
     assert_eq!(talker.publish(1).await, None);
 
     // One is full: another leads.
-    let leader = eventually("somebody leads", PATIENCE, async || {
+    let leader = eventually("somebody leads", async || {
         for (at, relay) in relays.iter().enumerate() {
             if leads(relay).await {
                 return Some(at);
@@ -124,7 +116,7 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
     }
     let is_reduced =
         async || backbone.api("/api/v1/rooms/talk").await["placement"]["state"] == "reduced";
-    eventually("its group is not called healthy", PATIENCE, is_reduced).await;
+    eventually("its group is not called healthy", is_reduced).await;
 
     // All are: whoever publishes hears why.
     for region in REGIONS {
@@ -146,10 +138,7 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
     }
     while talker.publish(talker.n + 1).await.is_some() {}
     for relay in &relays {
-        eventually("it is ready again", PATIENCE, async || {
-            (ready(relay).await.0 == 200).then_some(())
-        })
-        .await;
+        eventually("it is ready again", async || ready(relay).await.0 == 200).await;
     }
     assert_eq!(talker.publish(talker.n + 1).await, None);
     while talker.heard.last() != Some(&talker.n) {

@@ -6,22 +6,19 @@ use std::{
     net::SocketAddr,
     path::PathBuf,
     process::{Command, Output, Stdio},
-    time::Duration,
 };
 
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{eventually, free_address, http, process::Process};
 use tempfile::TempDir;
 
 use crate::kit::{
     backbone::Backbone,
     command::binary,
     flv::{Viewer, runs_on},
-    http, media,
-    process::Process,
+    media,
 };
 
 const TOKEN: &str = "0123456789abcdef";
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A controller whose store is on a disk of 8 MB, which only it sees.
 struct Controller {
@@ -94,12 +91,12 @@ impl Controller {
     async fn ready(&self) -> Option<(u16, String)> {
         let answer = http::get(&format!("http://{}/readyz", self.admin)).await;
         let answer = answer.ok()?;
-        let text = String::from_utf8_lossy(&answer.body).into_owned();
+        let text = answer.text().into_owned();
         Some((answer.status, text))
     }
 
     async fn until_ready(&self) {
-        eventually("it is ready", PATIENCE, async || {
+        eventually("it is ready", async || {
             self.ready().await.filter(|(status, _)| *status == 200)
         })
         .await;
@@ -153,10 +150,7 @@ async fn a_full_disk_is_named_disturbs_no_lesson_and_needs_no_restart() {
     let from = format!("{}/live/class/teacher", backbone.region("cn-shanghai").rtmp);
     let _publisher = media::publish(&from, None);
     let url = format!("{}/live/class/teacher.flv", backbone.region("hk").http);
-    let mut viewer = eventually("a viewer in Hong Kong", PATIENCE, async || {
-        Viewer::open(&url).await.ok()
-    })
-    .await;
+    let mut viewer = Viewer::once_live(&url).await;
     runs_on(&mut viewer, 2_000).await;
     let kept = controller.keep("class", 500);
     assert!(kept.status.success(), "{kept:?}");
@@ -164,7 +158,7 @@ async fn a_full_disk_is_named_disturbs_no_lesson_and_needs_no_restart() {
     controller.fill();
     // A page or two may have been free in the file itself.
     let mut accepted = Vec::new();
-    let refused = eventually("a change is refused", PATIENCE, async || {
+    let refused = eventually("a change is refused", async || {
         let room = format!("exam-{}", accepted.len());
         let told = controller.keep(&room, 700);
         if told.status.success() {
@@ -186,10 +180,7 @@ async fn a_full_disk_is_named_disturbs_no_lesson_and_needs_no_restart() {
     assert!(named.iter().all(|word| why.contains(word)), "{why}");
     let evening = format!("{}/live/evening/teacher", backbone.region("hk").rtmp);
     let mut late = media::publish(&evening, None);
-    eventually("a new publisher is refused", PATIENCE, async || {
-        (!late.is_running()).then_some(())
-    })
-    .await;
+    eventually("a new publisher is refused", async || !late.is_running()).await;
     assert_eq!(controller.logged(&named).len(), 1, "it is logged once");
 
     fs::remove_file(controller.filler()).expect("removed");
@@ -206,8 +197,5 @@ async fn a_full_disk_is_named_disturbs_no_lesson_and_needs_no_restart() {
     assert!(again.status.success(), "{again:?}");
     let _publisher = media::publish(&evening, None);
     let url = format!("{}/live/evening/teacher.flv", backbone.region("hk").http);
-    eventually("a new lesson", PATIENCE, async || {
-        Viewer::open(&url).await.ok()
-    })
-    .await;
+    Viewer::once_live(&url).await;
 }

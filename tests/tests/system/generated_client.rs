@@ -1,23 +1,14 @@
 //! A Python client that is generated from the served OpenAPI document works on a running backbone.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, process::Command};
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::stdout_of};
 use tempfile::TempDir;
 
 use crate::kit::{backbone::Backbone, media::program};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
 pub fn python() -> Command {
     program("LONGSPAN_TEST_OPENAPI_CLIENT", "dev/openapi-client")
-}
-
-pub fn stdout_of(command: &mut Command) -> String {
-    let output = command.output().expect("Python runs");
-    let [out, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-    assert!(output.status.success(), "{out}{errors}");
-    out.into_owned()
 }
 
 /// A directory with the client as this Python package.
@@ -52,10 +43,10 @@ async fn a_generated_client_cordons_a_link_reads_csv_and_uses_a_webhook() {
     let backbone = Backbone::start(&["--regions", "hk,sg"]);
     let directory = generate(&backbone, "generated").await;
     let link = ["hk-relay-1", "sg-relay-1"];
-    eventually("the lesson and the link exist", PATIENCE, async || {
+    eventually("the lesson and the link exist", async || {
         let room = backbone.api("/api/v1/rooms/lesson").await;
         let shown = backbone.run(&["link", "show", link[0], link[1]]);
-        (room["streams"][0].is_object() && shown.0 == 0).then_some(())
+        room["streams"][0].is_object() && shown.0 == 0
     })
     .await;
     let info = |name: &str| backbone.info[name].as_str().expect("text");

@@ -4,21 +4,20 @@ use std::{
     net::SocketAddr,
     path::Path,
     process::{Command, Stdio},
-    time::Duration,
 };
 
 use longspan_proto::join_token::{JoinToken, Role};
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{
+    eventually, free_address,
+    process::{Process, stdout_of},
+};
 use rcgen::{CertificateSigningRequestParams, Issuer, KeyPair};
 use rustls::pki_types::{CertificateSigningRequestDer, pem::PemObject};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    kit::{
-        command::{binary, longspan},
-        process::Process,
-    },
+    kit::command::{binary, json_or_errors, longspan},
     structure::root,
 };
 
@@ -26,8 +25,6 @@ mod acme;
 mod ephemeral;
 mod https;
 mod returning;
-
-pub const BOUND: Duration = Duration::from_secs(60);
 
 /// Three regions join, then a fourth while a lesson and a chat run; certificates are renewed meanwhile. The machines are
 /// hosts of an emulated network (needs /dev/net/tun).
@@ -58,11 +55,7 @@ impl Controller {
     async fn start_with(env: Vec<(&str, String)>) -> Controller {
         let data = tempfile::tempdir().expect("a folder");
         let folder = data.path().join("controller");
-        let made = longspan(&["init", "--advertise", "127.0.0.1", "--data-dir"])
-            .arg(&folder)
-            .output();
-        let made = made.expect("longspan runs");
-        assert!(made.status.success(), "{made:?}");
+        stdout_of(longspan(&["init", "--advertise", "127.0.0.1", "--data-dir"]).arg(&folder));
         let (grpc, http, https, admin) = (
             free_address(),
             free_address(),
@@ -92,7 +85,7 @@ impl Controller {
             assert!(controller.process.is_running(), "the controller exited");
             controller.run(&["node", "ls"]).is_ok()
         };
-        eventually("the controller leads", BOUND, leads).await;
+        eventually("the controller leads", leads).await;
         controller
     }
 
@@ -101,11 +94,7 @@ impl Controller {
         let url = format!("http://{}", self.http);
         let mut command = longspan(&["-o", "json", "--controller", &url, "--token-file"]);
         command.arg(self.data.path().join("controller/admin-token"));
-        let ran = command.args(args).output().expect("longspan runs");
-        match ran.status.success() {
-            true => Ok(serde_json::from_slice(&ran.stdout).expect("JSON")),
-            false => Err(String::from_utf8_lossy(&ran.stderr).into_owned()),
-        }
+        json_or_errors(command.args(args))
     }
 
     fn token(&self, more: &[&str]) -> JoinToken {
@@ -211,7 +200,7 @@ async fn a_token_that_opens_nothing_says_why() {
     refused(&once, "was already used by sg-relay-1");
 
     let short = controller.token(&["--ttl", "1s"]);
-    eventually("its time is over", BOUND, async || {
+    eventually("its time is over", async || {
         let tokens = controller.run(&["token", "ls"]).ok()?;
         let tokens = tokens.as_array()?.iter();
         let mut of_id = tokens.filter(|token| token["id"] == short.id_text());
@@ -251,7 +240,7 @@ async fn the_audit_log_names_who_created_and_revoked_credentials() {
         let id = created["id"].as_str().expect("an ID");
         run(format!("{noun} revoke {id} --owner ben"));
     }
-    let actors = eventually("four records", BOUND, async || {
+    let actors = eventually("four records", async || {
         let records = run("audit ls".to_owned());
         let records = records.as_array()?.iter().rev();
         let records = records.filter(|record| record["what"]["t"] != "leading");

@@ -7,17 +7,13 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::Path,
     process::{Child, Command, Output, Stdio},
-    thread,
-    time::{Duration, Instant},
 };
 
+use longspan_tests::{eventually_blocking, process};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::kit::command::{binary, longspan};
-
-/// How long anything may take that is waited for: an unoptimised build on a busy machine.
-const SOON: Duration = Duration::from_secs(60);
 
 /// A lab's folder and what is called in it.
 struct Folder(TempDir);
@@ -292,28 +288,18 @@ impl Staying {
             .spawn()
             .expect("it runs");
         let mut staying = Staying { folder, outer };
-        let began = Instant::now();
         let start = [
             "lab", "node", "start", "idle", "--on", "sg", "--", "sleep", "86399",
         ];
-        loop {
-            let output = staying
-                .folder
-                .command(&[], &start)
-                .output()
-                .expect("it runs");
-            if output.status.success() {
-                return staying;
+        eventually_blocking("the lab starts a node", || {
+            let (code, _, errors) = process::run(&mut staying.folder.command(&[], &start));
+            if staying.outer.try_wait().expect("a child").is_some() {
+                let log = std::io::read_to_string(staying.outer.stderr.take().expect("piped"));
+                panic!("{}{errors}", log.expect("text"));
             }
-            if staying.outer.try_wait().expect("a child").is_some() || began.elapsed() > SOON {
-                let _ = staying.outer.kill();
-                let mut err = String::new();
-                let mut pipe = staying.outer.stderr.take().expect("piped");
-                let _ = std::io::Read::read_to_string(&mut pipe, &mut err);
-                panic!("{err}{}", text(&output.stderr));
-            }
-            thread::sleep(Duration::from_millis(50));
-        }
+            (code == 0).then_some(()).ok_or(errors)
+        });
+        staying
     }
 
     /// The processes of the lab from the outermost to the lab itself.
@@ -384,15 +370,8 @@ fn whichever_process_of_a_lab_is_killed_nothing_of_it_is_left() {
         );
         let exec = ["lab", "exec", "hk", "--", "sleep", "86398"];
         let mut guest = staying.folder.command(&[], &exec).spawn().expect("it runs");
-        let began = Instant::now();
-        while !runs("sleep 86398") && began.elapsed() < SOON {
-            thread::sleep(Duration::from_millis(20));
-        }
-        let status = Command::new("kill")
-            .args(["-KILL", &chain[victim].to_string()])
-            .status();
-        assert!(status.expect("kill runs").success());
-        let began = Instant::now();
+        eventually_blocking("the guest runs", || runs("sleep 86398"));
+        process::signal(chain[victim], "KILL");
         let left = |guest: &mut Child| {
             let mut left: Vec<String> = namespaces();
             left.retain(|namespace| of_lab.contains(namespace));
@@ -405,14 +384,10 @@ fn whichever_process_of_a_lab_is_killed_nothing_of_it_is_left() {
             }
             left
         };
-        loop {
+        eventually_blocking(&format!("all end with victim {victim}"), || {
             let left = left(&mut guest);
-            if left.is_empty() {
-                break;
-            }
-            assert!(began.elapsed() < SOON, "victim {victim}: {left:?} are left");
-            thread::sleep(Duration::from_millis(20));
-        }
+            left.is_empty().then_some(()).ok_or(format!("{left:?}"))
+        });
         let _ = staying.outer.wait();
         // The folder is free for the next one.
         let output = staying.folder.script(&[], &["--regions", "hk"], "true");
@@ -433,18 +408,10 @@ fn only_one_lab_at_a_time_has_a_folder_and_only_its_user_reaches_it() {
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o700);
-    let stop = Command::new("kill")
-        .args(["-TERM", &staying.outer.id().to_string()])
-        .status();
-    assert!(stop.expect("kill runs").success());
-    let began = Instant::now();
-    let status = loop {
-        if let Some(status) = staying.outer.try_wait().expect("a child") {
-            break status;
-        }
-        assert!(began.elapsed() < SOON, "SIGTERM does not end it");
-        thread::sleep(Duration::from_millis(20));
-    };
+    process::signal(staying.outer.id(), "TERM");
+    let status = eventually_blocking("SIGTERM ends it", || {
+        staying.outer.try_wait().expect("a child")
+    });
     assert!(status.success(), "{status}");
     assert!(!folder.join("lab.sock").exists());
 }

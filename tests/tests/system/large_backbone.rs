@@ -1,20 +1,15 @@
 //! Edges that get only the nodes and routes which they need, as in a large backbone.
 
-use std::time::Duration;
-
-use longspan_tests::eventually;
+use longspan_tests::{etcd::Etcd, eventually, http, process::signal};
 use serde_json::Value;
 
 use crate::kit::{
     controllers::{Controller, start_with},
-    etcd::Etcd,
     flv::{Viewer, runs_on},
-    http, media,
+    media,
     member::Member,
-    process::signal,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// A path that costs this much is in no table.
 const LAST_RESORT_US: u64 = 1_000_000;
 
@@ -35,8 +30,8 @@ async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
             .is_some_and(|it| it < LAST_RESORT_US)
     };
     let gets_path = async |region: &str| {
-        eventually("the edge has the path", PATIENCE, async || {
-            has_path(&student.edge_admin, region).await.then_some(())
+        eventually("the edge has the path", async || {
+            has_path(&student.edge_admin, region).await
         })
         .await;
     };
@@ -45,14 +40,14 @@ async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
         let publisher = media::publish(&format!("{}/live/{region}/teacher", teacher.rtmp), None);
         let member = Member::join(&teacher.http, region, &"0a".repeat(16)).await;
         let url = format!("{}/live/{region}/teacher.flv", student.http);
-        let viewer = eventually("a viewer", PATIENCE, async || Viewer::open(&url).await.ok()).await;
+        let viewer = Viewer::once_live(&url).await;
         Member::join(&student.http, region, &"0b".repeat(16)).await;
         (viewer, publisher, member)
     };
 
-    eventually("only the relay has far paths", PATIENCE, async || {
+    eventually("only the relay has far paths", async || {
         let has = async |admin| has_path(admin, "de-frankfurt").await;
-        (has(&student.relay_admin).await && !has(&student.edge_admin).await).then_some(())
+        has(&student.relay_admin).await && !has(&student.edge_admin).await
     })
     .await;
     let mut first = lesson("cn-shanghai").await;
@@ -67,7 +62,7 @@ async fn an_edge_gets_the_paths_of_its_rooms_also_from_a_new_leader() {
 
     signal(backbone.child("controller-1"), "KILL");
     runs_on(&mut first.0, 6_000).await;
-    eventually("all nodes are back", PATIENCE, async || {
+    eventually("all nodes are back", async || {
         let nodes = standby[0].leads("/api/v1/nodes").await?;
         let is_back = |node: &Value| node["up"] == true && node["table_acked"].is_string();
         nodes.as_array()?.iter().all(is_back).then_some(())

@@ -1,17 +1,12 @@
 //! Low-latency HLS: two edges give the same parts.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_util::future::join;
-use longspan_tests::{eventually, hls::Versions};
+use longspan_tests::{eventually, hls::Versions, http, process::Process};
 
-use crate::kit::{backbone::Backbone, http, media, process::Process};
-
-const BOUND: Duration = Duration::from_secs(60);
+use crate::kit::{backbone::Backbone, media};
 
 /// Publishes pictures and sound with a key frame every 2 s, as the manual recommends.
 pub fn publish(url: &str) -> Process {
@@ -64,7 +59,7 @@ impl Playlist {
 
     /// Waits for one with parts.
     pub async fn with_parts(base: &str) -> Playlist {
-        eventually("a playlist with parts", BOUND, async || {
+        eventually("a playlist with parts", async || {
             let answer = http::get(&format!("{base}/index.m3u8")).await.ok()?;
             let text = String::from_utf8(answer.body.to_vec()).ok()?;
             let playlist = Playlist::parse(text);
@@ -84,19 +79,12 @@ fn segment_of(part: &str) -> (u64, usize) {
 }
 
 async fn get(url: &str) -> Bytes {
-    let answer = http::get(url).await.expect("an answer");
-    assert_eq!(
-        answer.status,
-        200,
-        "{url}: {}",
-        String::from_utf8_lossy(&answer.body)
-    );
-    answer.body
+    http::get_ok(url).await.body
 }
 
 /// A file that another edge has listed, which may be ahead of this one.
 async fn get_once_made(base: &str, name: &str) -> Bytes {
-    eventually(name, BOUND, async || {
+    eventually(name, async || {
         let answer = http::get(&format!("{base}/{name}")).await.ok()?;
         (answer.status == 200).then_some(answer.body)
     })
@@ -165,12 +153,10 @@ async fn two_edges_give_the_same_parts() {
 
     drop(publisher);
     // Requests that wait are answered when the stream ends.
-    eventually("the end of the playlist", BOUND, async || {
+    eventually("the end of the playlist", async || {
         let reload = format!("{far}/index.m3u8?_HLS_msn={}", last + 2);
         let answer = http::get(&reload).await.ok()?;
-        String::from_utf8_lossy(&answer.body)
-            .contains("#EXT-X-ENDLIST")
-            .then_some(())
+        answer.text().contains("#EXT-X-ENDLIST").then_some(())
     })
     .await;
 }

@@ -5,20 +5,15 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::Duration,
 };
 
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{
+    eventually, free_address, http,
+    process::{Process, stdout_of},
+};
 use serde_json::Value;
 
-use crate::{
-    kit::{backbone::Backbone, http, process::Process},
-    promises::metrics::recorded,
-    structure::root,
-};
-
-/// How long a started Prometheus may take to have asked every node, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::{kit::backbone::Backbone, promises::metrics::recorded, structure::root};
 
 fn folder() -> PathBuf {
     root().join("packaging/monitoring/prometheus")
@@ -45,12 +40,12 @@ fn queries(panels: &Value) -> Vec<String> {
 
 #[test]
 fn alerts_fire_when_they_should() {
-    let run = Command::new("promtool")
-        .args(["test", "rules", "longspan.test.yml"])
-        .current_dir(folder())
-        .output()
-        .expect("promtool runs");
-    assert!(run.status.success(), "{run:?}");
+    let mut promtool = Command::new("promtool");
+    stdout_of(
+        promtool
+            .args(["test", "rules", "longspan.test.yml"])
+            .current_dir(folder()),
+    );
 }
 
 #[test]
@@ -185,7 +180,7 @@ async fn prometheus_finds_every_node_and_every_metric() {
     let expected: BTreeSet<String> = ["hk-edge-1", "hk-relay-1", "sg-edge-1", "sg-relay-1", ""]
         .map(str::to_owned)
         .into();
-    eventually("every node is asked", PATIENCE, async || {
+    eventually("every node is asked", async || {
         prometheus.ask("status/runtimeinfo").await?;
         let up = prometheus.query(r#"up{job="longspan"} == 1"#).await;
         let nodes = up.iter().map(|series| series["metric"]["node"].as_str());
@@ -205,7 +200,7 @@ async fn prometheus_finds_every_node_and_every_metric() {
     let kinds = recorded();
     let in_sources = kinds.iter().filter_map(|line| line.split_once(' '));
     let in_sources: BTreeSet<&str> = in_sources.map(|(_, name)| name).collect();
-    eventually("every metric is there", PATIENCE, async || {
+    eventually("every metric is there", async || {
         let shown = prometheus.ask("label/__name__/values").await?;
         let shown = named(&shown.to_string());
         let is_known = |name: &String| shown.contains(name) || in_sources.contains(name.as_str());
@@ -215,7 +210,7 @@ async fn prometheus_finds_every_node_and_every_metric() {
     for query in &queries {
         prometheus.query(query).await;
     }
-    eventually("every rule is evaluated", PATIENCE, async || {
+    eventually("every rule is evaluated", async || {
         let groups = prometheus.ask("rules").await?;
         let rules = groups["groups"][0]["rules"].as_array()?.clone();
         assert!(

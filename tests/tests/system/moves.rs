@@ -8,7 +8,6 @@ use tokio::{sync::watch, time::MissedTickBehavior};
 
 use crate::kit::{backbone::Backbone, command::binary, member::Member};
 
-const PATIENCE: Duration = Duration::from_secs(30);
 /// Messages that a member has unanswered at most.
 const WINDOW: u64 = 20;
 
@@ -79,7 +78,7 @@ async fn a_room_moves_to_and_fro_and_its_members_talk_on() {
         let room = backbone.api("/api/v1/rooms/talk").await;
         room["group"].as_str().map(str::to_owned)
     };
-    let first = eventually("a group", PATIENCE, group).await;
+    let first = eventually("a group", group).await;
     // There are no groups in these regions yet: they are made.
     for region in ["hk", "sg", "cn-beijing"] {
         let (code, told) =
@@ -161,7 +160,7 @@ async fn a_detached_move_is_told_as_json_and_ends() {
     let (code, told) = move_room(&backbone, &args).await;
     assert_eq!(code, 0, "{told}");
     let begun: Value = serde_json::from_str(&told).unwrap_or_else(|e| panic!("{e}: {told}"));
-    let room = eventually("the room is there", PATIENCE, async || {
+    let room = eventually("the room is there", async || {
         let room = backbone.api("/api/v1/rooms/talk").await;
         (room["group"] == begun["to"]).then_some(room)
     });

@@ -3,17 +3,14 @@
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
-    time::Duration,
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{TIMEOUT, eventually};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::kit::backbone::Backbone;
 
 const VIEWERS: usize = 1_100;
-/// For one of them, while all others come, too.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_low_soft_limit_turns_no_viewer_away() {
@@ -31,7 +28,7 @@ async fn a_low_soft_limit_turns_no_viewer_away() {
         .trim_start_matches("http://")
         .parse()
         .expect("an address");
-    eventually("the lesson runs", PATIENCE, async || view(address).ok()).await;
+    eventually("the lesson runs", async || view(address).ok()).await;
     let viewers = tokio::task::spawn_blocking(move || {
         let view = |number| view(address).unwrap_or_else(|why| panic!("viewer {number}: {why}"));
         (0..VIEWERS).map(view).collect::<Vec<TcpStream>>()
@@ -43,8 +40,8 @@ async fn a_low_soft_limit_turns_no_viewer_away() {
 /// Watches the sample lesson until its first bytes. Then the connection stays open, and the stream waits in the
 /// kernel's buffers.
 fn view(edge: SocketAddr) -> std::io::Result<TcpStream> {
-    let mut socket = TcpStream::connect_timeout(&edge, PATIENCE)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    let mut socket = TcpStream::connect_timeout(&edge, TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     write!(
         socket,
         "GET /live/lesson/teacher.flv HTTP/1.1\r\nHost: {edge}\r\n\r\n"

@@ -3,16 +3,12 @@
 use std::{
     io::Write,
     process::{Command, Stdio},
-    time::Duration,
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::Process};
 use serde_json::Value;
 
-use crate::kit::{backbone::Backbone, command::binary, process::Process};
-
-/// Until links are measured, and for changes to show.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::kit::{backbone::Backbone, command::binary};
 
 /// The numbers of each row under these headings. Headings may have a blank, but never two.
 fn columns(table: &str, headings: &[&str]) -> Vec<Vec<f64>> {
@@ -57,11 +53,7 @@ fn adds_up(table: &str, headings: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn costs_add_up_and_changes_are_told_with_their_values() {
     let backbone = Backbone::start(&["--regions", "hk,sg,gb-london"]);
-    let run = |args: &[&str]| {
-        let (code, out, errors) = backbone.run(args);
-        assert_eq!(code, 0, "{args:?}: {errors}");
-        out
-    };
+    let run = |args: &[&str]| backbone.run_ok(args);
     let cost = [
         "link",
         "cost",
@@ -78,7 +70,7 @@ async fn costs_add_up_and_changes_are_told_with_their_values() {
         let is_measured = out.lines().skip(1).all(|line| !line.contains(" -  "));
         (is_measured && out.contains("+500 ms")).then_some(out)
     };
-    let links = eventually("all links are measured", PATIENCE, links).await;
+    let links = eventually("all links are measured", links).await;
     adds_up(
         &links,
         &["COST MS", "DELAY", "JITTER", "REPAIR", "HOP", "ADDED"],
@@ -100,7 +92,7 @@ async fn costs_add_up_and_changes_are_told_with_their_values() {
         let out = run(&["route", "explain", "lesson", "--from", "sg"]);
         out.contains("backup").then_some(out)
     };
-    let explained = eventually("there are two ways", PATIENCE, explained).await;
+    let explained = eventually("there are two ways", explained).await;
     adds_up(
         &explained,
         &[
@@ -164,7 +156,7 @@ async fn costs_add_up_and_changes_are_told_with_their_values() {
     let mut terminal = Process::spawn("top", &mut script);
     let mut keys = terminal.child().stdin.take().expect("piped");
     keys.write_all(b"sq").expect("typed");
-    assert!(terminal.wait(PATIENCE).success());
+    assert!(terminal.wait().success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -180,8 +172,7 @@ async fn netcheck_tells_what_is_reached_and_what_is_not() {
         // A node does not ask itself.
         (&["netcheck", "--config", config, "-o", "json"], 1, 1),
     ] {
-        let (code, out, errors) = backbone.run(args);
-        assert_eq!(code, 0, "{errors}");
+        let out = backbone.run_ok(args);
         let rows: Value = serde_json::from_str(&out).expect("JSON");
         let rows = rows.as_array().expect("a list");
         assert_eq!(rows.len(), controllers + relays, "{out}");

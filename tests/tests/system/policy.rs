@@ -1,14 +1,11 @@
 //! An operator says how much of a room's order is kept: what members who come back are given, also when
 //! the relay that led is dead.
 
-use std::time::Duration;
-
 use longspan_tests::eventually;
 use serde_json::{Value, json};
 
 use crate::kit::{backbone::Backbone, member::Member};
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const KEPT: u64 = 10;
 
 /// Whoever says numbers in the room.
@@ -57,7 +54,7 @@ impl Talker {
 /// Somebody comes back to an edge, having seen the room up to `seq`.
 async fn come_back(http: &str, log: &Value, seq: u64) -> Member {
     let session = format!("{seq:032x}");
-    let back = eventually("a place in the room", PATIENCE, async || {
+    let back = eventually("a place in the room", async || {
         let mut member = Member::connect(http, "talk").await?;
         let resume = json!({ "seq": seq, "log": log });
         let hello = json!({ "t": "hello", "session": session, "resume": resume });
@@ -107,7 +104,7 @@ async fn is_told_a_gap(http: &str, talker: &mut Talker, seq: u64, newest: u64) {
 
 /// The room's policy, once it is as it should be.
 async fn policy(backbone: &Backbone, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-    let told = eventually(what, PATIENCE, async || {
+    let told = eventually(what, async || {
         let policy = backbone.api("/api/v1/rooms/talk/policy").await;
         is_so(&policy).then_some(policy)
     });
@@ -160,11 +157,10 @@ async fn whoever_comes_back_is_given_what_the_policy_keeps_also_when_the_leader_
     );
     drop(back);
 
-    let led = eventually("a leader", PATIENCE, async || leader(&backbone).await).await;
-    let (code, _, errors) = backbone.run(&["lab", "node", "kill", &led]);
-    assert_eq!(code, 0, "{errors}");
+    let led = eventually("a leader", async || leader(&backbone).await).await;
+    backbone.run_ok(&["lab", "node", "kill", &led]);
     let newest = talker.say(1).await;
-    eventually("another leader", PATIENCE, async || {
+    eventually("another leader", async || {
         leader(&backbone).await.filter(|now| *now != led)
     })
     .await;

@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
+use longspan_tests::http;
 use serde_json::json;
 
-use crate::kit::{backbone::Backbone, http, member::Member};
+use crate::kit::{backbone::Backbone, member::Member};
 
 fn rtmp_address(url: &str) -> String {
     url.strip_prefix("rtmp://").expect("rtmp").to_owned()
@@ -38,12 +39,7 @@ async fn an_edge_answers_nonsense_and_lives() {
     let answer = http::get(&format!("{}/rooms/%20bad%20", edge.http))
         .await
         .expect("an answer");
-    assert_eq!(
-        answer.status,
-        400,
-        "{}",
-        String::from_utf8_lossy(&answer.body)
-    );
+    assert_eq!(answer.status, 400, "{}", answer.text());
 
     // RTMP: garbage, and a handshake followed by a chunk of an impossible size.
     let mut handshake = vec![3];
@@ -95,8 +91,7 @@ async fn an_edge_answers_nonsense_and_lives() {
             break;
         }
     }
-    let (code, _, _) = backbone.run(&["node", "ls"]);
-    assert_eq!(code, 0);
+    backbone.run_line("node ls");
 }
 
 #[test]

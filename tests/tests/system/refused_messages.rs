@@ -1,6 +1,7 @@
 //! What a member says wrong is answered by name and costs the room nothing: the connection stays,
 //! or, where its frames make no sense any more, is told why before it is closed.
 
+use longspan_tests::http;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{
     Message,
@@ -10,7 +11,7 @@ use tokio_tungstenite::tungstenite::{
     },
 };
 
-use crate::kit::{backbone::Backbone, http, member::Member};
+use crate::kit::{backbone::Backbone, member::Member};
 
 /// A message for the log, with other fields instead.
 fn publish(n: u64, fields: Value) -> Value {

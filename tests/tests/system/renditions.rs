@@ -1,17 +1,13 @@
 //! Several sounds of one encoder, to choose in HLS players.
 
-use std::{process::Command, time::Duration};
+use std::process::Command;
 
-use longspan_tests::{eventually, hls};
+use longspan_tests::{eventually, hls, http, process::Process};
 
 use crate::kit::{
     backbone::Backbone,
-    http,
     media::{self, new_ffmpeg},
-    process::Process,
 };
-
-const BOUND: Duration = Duration::from_secs(60);
 
 /// One picture with two sounds: a loud one, then silence. ffmpeg has sent several tracks since version 8.
 fn publish(url: &str) -> Process {
@@ -37,22 +33,18 @@ async fn hls_players_choose_a_sound() {
     ));
     let base = format!("{}/hls/math/two", backbone.region("sg").http);
     let master = format!("{base}/master.m3u8");
-    let multivariant = eventually(
-        "a playlist that names the second sound",
-        BOUND,
-        async || {
-            let answer = http::get(&master).await.ok()?;
-            let text = String::from_utf8_lossy(&answer.body).into_owned();
-            text.contains("URI=\"audio-1/index.m3u8\"").then_some(text)
-        },
-    )
+    let multivariant = eventually("a playlist that names the second sound", async || {
+        let answer = http::get(&master).await.ok()?;
+        let text = answer.text().into_owned();
+        text.contains("URI=\"audio-1/index.m3u8\"").then_some(text)
+    })
     .await;
     for (url, other, streams, is_loud) in [
         (format!("{base}/index.m3u8"), "audio-1", "audio+video", true),
         (format!("{base}/audio-1/index.m3u8"), "..", "audio", false),
     ] {
         let report = format!("#EXT-X-RENDITION-REPORT:URI=\"{other}/index.m3u8\"");
-        eventually(&format!("segments at {url}"), BOUND, async || {
+        eventually(&format!("segments at {url}"), async || {
             String::from_utf8_lossy(&http::get(&url).await.ok()?.body)
                 .contains(&report)
                 .then_some(())
@@ -70,7 +62,7 @@ async fn hls_players_choose_a_sound() {
         let answer = http::get(&format!("{base}/{uri}"))
             .await
             .expect("an answer");
-        playlists.push(String::from_utf8_lossy(&answer.body).into_owned());
+        playlists.push(answer.text().into_owned());
     }
     assert_eq!(
         hls::check_presentation(&multivariant, &playlists),

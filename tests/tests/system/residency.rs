@@ -2,20 +2,17 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, process};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::kit::{
     backbone::Backbone,
     flv::{Recording, Viewer},
-    http,
     media::{self, Publisher},
     member::Member,
-    process,
 };
 
-const BOUND: Duration = Duration::from_secs(60);
 /// Keeps a member below its rate limit.
 const PACE: Duration = Duration::from_millis(50);
 
@@ -32,16 +29,13 @@ fn flv_url(backbone: &Backbone, region: &str, room: &str) -> String {
 
 async fn view(backbone: &Backbone, region: &str, room: &str) -> Recording {
     let url = flv_url(backbone, region, room);
-    let viewer = eventually("a viewer", BOUND, async || Viewer::open(&url).await.ok());
+    let viewer = Viewer::once_live(&url);
     viewer.await.record()
 }
 
 async fn continues(viewer: &Recording) {
     let before = viewer.pictures().len();
-    eventually("video", BOUND, async || {
-        (viewer.pictures().len() > before + 60).then_some(())
-    })
-    .await;
+    eventually("video", async || viewer.pictures().len() > before + 60).await;
 }
 
 async fn join(backbone: &Backbone, region: &str, room: &str, who: u64) -> Member {
@@ -55,9 +49,9 @@ async fn a_lesson_goes_around_a_country_that_it_may_not_cross() {
     let publisher = publish(&backbone, "cn-shanghai", "class");
     let viewer = view(&backbone, "sg", "class").await;
     let goes = async |regions: &[&str]| {
-        eventually("the way that is allowed", BOUND, async || {
+        eventually("the way that is allowed", async || {
             let path = backbone.path("sg", "class", "teacher").await;
-            (path == regions).then_some(())
+            path == regions
         })
         .await;
         continues(&viewer).await;
@@ -91,7 +85,7 @@ async fn a_wrong_residency_is_warned_of_counted_as_lost_and_undone() {
     let viewer = view(&backbone, "sg", "class").await;
     continues(&viewer).await;
     let wrong = "room policy class --residency JP --force --detach";
-    eventually("the controller knows the viewer", BOUND, async || {
+    eventually("the controller knows the viewer", async || {
         run(&format!("{wrong} --dry-run"))
             .2
             .contains("stops 1 running class")
@@ -99,7 +93,7 @@ async fn a_wrong_residency_is_warned_of_counted_as_lost_and_undone() {
     .await;
     let (code, _, warning) = run(&format!("{wrong} --reason mistake"));
     assert_eq!(code, 0, "{warning}");
-    eventually("the share falls", BOUND, async || {
+    eventually("the share falls", async || {
         let status: Value = serde_json::from_str(&run("status -o json").1).unwrap();
         status["on_time"]["video"]
             .as_f64()
@@ -206,13 +200,10 @@ async fn the_scope_all_takes_a_running_class_out_of_a_country_and_the_audit_show
         last = message;
     }
     assert!(last.to_string().contains("outside_residency"), "{last}");
-    eventually("the viewer's end", BOUND, async || {
-        viewer_abroad.is_over().then_some(())
-    })
-    .await;
+    eventually("the viewer's end", async || viewer_abroad.is_over()).await;
     let url = flv_url(&backbone, "hk", "class");
-    let location = eventually("a redirect", BOUND, async || {
-        let response = http::open(&url, None).await.ok()?;
+    let location = eventually("a redirect", async || {
+        let response = http::Request::new("GET", &url).open().await.ok()?;
         Some(
             response
                 .headers()
@@ -249,7 +240,7 @@ async fn the_scope_all_takes_a_running_class_out_of_a_country_and_the_audit_show
     }
 
     let audit = async |room: &str, country: &str| {
-        eventually("records", BOUND, async || {
+        eventually("records", async || {
             let audit = backbone
                 .api(&format!("/api/v1/rooms/{room}/residency"))
                 .await;

@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, eventually_within, http};
 use serde_json::Value;
 
 use crate::kit::{
     backbone::Backbone,
     flv::{Viewer, runs_on},
-    http, media,
+    media,
 };
 
-const BOUND: Duration = Duration::from_secs(60);
 /// How long a stolen node may take part at most.
-const OUT: Duration = Duration::from_secs(10);
+const REVOCATION_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Whether a relay is connected to a node.
 async fn is_connected(relay_admin: &str, node: &str) -> Option<bool> {
@@ -33,17 +32,14 @@ async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_until_that_is_undo
     let watch = async |edge: &str| {
         let url = format!("{edge}/live/class/teacher.flv");
         let open = async || Viewer::open(&url).await.ok();
-        eventually("a viewer", BOUND, open).await
+        eventually("a viewer", open).await
     };
     let (mut near, mut stolen) = (watch(&hk.http).await, watch(&sg.http).await);
     runs_on(&mut near, 1_000).await;
     runs_on(&mut stolen, 1_000).await;
     let mut stranded = media::publish(&format!("{}/live/other/teacher", sg.rtmp), None);
     let other = format!("{}/live/other/teacher.flv", sg.http);
-    eventually("its publisher", BOUND, async || {
-        Viewer::open(&other).await.ok()
-    })
-    .await;
+    Viewer::once_live(&other).await;
     let stolen = stolen.record();
     let relays = [&hk.relay_admin, &sg.relay_admin];
 
@@ -57,7 +53,7 @@ async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_until_that_is_undo
         }
         Some(())
     };
-    eventually("no relay is connected to it", OUT, is_out).await;
+    eventually_within(REVOCATION_DEADLINE, "no relay is connected to it", is_out).await;
     let listed = async || {
         let nodes = backbone.api("/api/v1/nodes").await;
         let node = nodes
@@ -66,10 +62,11 @@ async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_until_that_is_undo
             .find(|node| node["id"] == *sg.edge)?;
         (node["state"] == "revoked").then(|| node.clone())
     };
-    let node: Value = eventually("it is listed as revoked", OUT, listed).await;
+    let node: Value =
+        eventually_within(REVOCATION_DEADLINE, "it is listed as revoked", listed).await;
     assert_eq!(node["revoked"]["reason"], "stolen");
     let have_left = async || stolen.is_over() && !stranded.is_running();
-    eventually("its users are disconnected", BOUND, have_left).await;
+    eventually("its users are disconnected", have_left).await;
     let refused = http::get(&other).await.unwrap();
     assert_eq!(refused.status, 307, "new users are sent elsewhere");
     // Others notice nothing.
@@ -80,17 +77,18 @@ async fn a_revoked_edge_is_out_while_a_stream_runs_through_it_until_that_is_undo
         let restarted = backbone.run(&["lab", "node", "restart", node]);
         assert_eq!(restarted.0, 0, "{}", restarted.2);
     }
-    eventually("the relay refuses it again", BOUND, async || {
-        let metrics = http::get(&format!("{}/metrics", sg.relay_admin))
-            .await
-            .ok()?;
-        let metrics = String::from_utf8_lossy(&metrics.body).into_owned();
-        let refused = http::metric(&metrics, "longspan_rejected_total", &["reason=\"revoked\""]);
+    eventually("the relay refuses it again", async || {
+        let refused = http::scrape(
+            &sg.relay_admin,
+            "longspan_rejected_total",
+            &["reason=\"revoked\""],
+        )
+        .await;
         refused.filter(|refused| *refused > 0.0)
     })
     .await;
     is_out().await.expect("it is still out");
-    eventually("the controller lists it", BOUND, listed).await;
+    eventually("the controller lists it", listed).await;
 
     let undone = backbone.run(&["node", "unrevoke", &sg.edge, "--reason", "found"]);
     assert_eq!(undone.0, 0, "{}", undone.2);

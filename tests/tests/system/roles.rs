@@ -5,22 +5,18 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::Request;
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-use jsonwebtoken::{EncodingKey, Header};
-use longspan_tests::eventually;
+use longspan_tests::{
+    eventually, http,
+    token::sign_with,
+    websocket::{self, WebSocket},
+};
 use serde_json::{Map, Value, json};
-use tokio::time::timeout;
-use tokio_tungstenite::{connect_async, tungstenite};
+use tokio_tungstenite::connect_async;
 
 use crate::kit::{backbone::Backbone, media::ffmpeg, rtmp};
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The tenant that all requests are about. No response to another tenant may contain its name.
 const OWN: &str = "north";
@@ -257,7 +253,7 @@ async fn check_room_admins(world: &World, operation: &Operation, is_allowed: boo
         let call = operation.call(named);
         // An edge forwards for a room once the controller knows that it serves it.
         let what = format!("the edge forwards {id}");
-        eventually(&what, PATIENCE, async || {
+        eventually(&what, async || {
             Some(call.send(&world.edge, token).await).filter(|it| it.status < 502)
         })
         .await
@@ -344,7 +340,7 @@ async fn check_edge(world: &World) {
                 assert!(is_refused, "{call:?}, expected {why}: {reply:?}");
             }
             let own = world.jwt(OWN, OWN, ROOM, true);
-            eventually(&format!("{call:?} is admitted"), PATIENCE, async || {
+            eventually(&format!("{call:?} is admitted"), async || {
                 send(Some(&own)).await.is_admitted()
             })
             .await;
@@ -357,18 +353,17 @@ const NOT_ITS_TENANT: &str = "does not sign for the tenant";
 
 async fn check_websocket_and_rtmp(world: &World) {
     let [own, forged] = [OWN, FOREIGN].map(|key| world.jwt(key, OWN, ROOM, false));
-    let socket = world.edge.replacen("http", "ws", 1);
+    let edge = &world.edge;
     for path in [
         &format!("/rooms/{ROOM}/messages?"),
         "/rtc?access_",
         "/rtc/v1?join_request=&access_",
     ] {
-        let join = |token| connect_async(format!("{socket}{path}token={token}"));
+        let join =
+            async |token| WebSocket::connect(&format!("{edge}{path}token={token}"), &[]).await;
         join(&own).await.expect("its own key is accepted");
-        match join(&forged).await {
-            Err(tungstenite::Error::Http(response)) => assert_eq!(response.status(), 403),
-            other => panic!("{path} was not refused: {other:?}"),
-        }
+        let refused = join(&forged).await.expect_err(path);
+        assert_eq!(websocket::refusal(refused).status, 403);
     }
 
     let rtmp = world.backbone.region("hk").rtmp;
@@ -465,23 +460,17 @@ impl World {
         let socket = connect_async(format!("{edge}/rooms/{ROOM}/messages?token={token}")).await;
         socket.expect("a join");
         let listed = async || self.create("list_classes").await["classes"].get(0).cloned();
-        eventually("a class", PATIENCE, listed).await
+        eventually("a class", listed).await
     }
 
     /// A user's token, signed with the key of `signer`.
     fn jwt(&self, signer: &str, tenant: &str, room: &str, is_admin: bool) -> String {
-        let key = |field: &str| self.keys[signer][field].as_str().expect("text");
-        let header = Header {
-            kid: Some(key("id").to_owned()),
-            ..Header::default()
-        };
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let claims = json!({
             "sub": "li", "exp": now.expect("after 1970").as_secs() + 3_600, "tenant": tenant,
             "video": { "room": room, "roomJoin": true, "roomAdmin": is_admin },
         });
-        let secret = EncodingKey::from_secret(key("secret").as_bytes());
-        jsonwebtoken::encode(&header, &claims, &secret).expect("a token")
+        sign_with(&self.keys[signer], &claims)
     }
 }
 
@@ -627,30 +616,19 @@ impl Call {
 
     async fn send(&self, base: &str, token: Option<&str>) -> Reply {
         let url = format!("{base}{}", self.path);
-        let mut request = Request::builder().method(self.method.as_str()).uri(url);
-        if let Some(token) = token {
-            request = request.header("authorization", format!("Bearer {token}"));
-        }
+        let mut request = http::Request::new(&self.method, &url).bearer(token);
         if self.path.starts_with("/webrtc/") || self.path.starts_with("/twirp/") {
             request = request.header("content-type", "application/json");
         }
         let body = matches!(&*self.method, "POST" | "PUT").then(|| self.body.to_string());
-        let request = request.body(Full::from(body.unwrap_or_default()));
-        let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
-        let exchange = async {
-            let response = client.request(request.expect("a request")).await;
-            let (head, body) = response.expect("a response").into_parts();
-            let body = match head.headers.get("content-type") {
-                Some(it) if it == "text/event-stream" => Bytes::new(),
-                _ => body.collect().await.expect("a body").to_bytes(),
-            };
-            Reply {
-                status: head.status.as_u16(),
-                body: String::from_utf8_lossy(&body).into_owned(),
-            }
+        let response = request.body(body.unwrap_or_default()).open().await;
+        let response = response.expect("a response");
+        let status = response.status().as_u16();
+        let body = match response.headers().get("content-type") {
+            Some(kind) if kind == "text/event-stream" => String::new(),
+            _ => http::Answer::read(response).await.unwrap().text().into(),
         };
-        let reply = timeout(PATIENCE, exchange).await;
-        reply.unwrap_or_else(|_| panic!("no response to {self:?}"))
+        Reply { status, body }
     }
 }
 

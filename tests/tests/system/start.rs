@@ -3,22 +3,16 @@
 mod files;
 mod values;
 
-use std::{
-    io::{BufRead, BufReader},
-    process::Stdio,
-    sync::mpsc,
-    time::Duration,
-};
+use std::process::Stdio;
 
 use files::{DAY, Files};
-use longspan_tests::eventually;
+use longspan_tests::{
+    TIMEOUT, eventually, http,
+    process::{self, Process},
+};
 use serde_json::Value;
-use tokio::time::{Instant, interval};
 
-use crate::kit::{command::longspan, http, process::Process};
-
-/// How long a role may take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::kit::command::longspan;
 
 /// A running role.
 struct Role {
@@ -36,15 +30,10 @@ impl Role {
         command.stderr(Stdio::piped());
         let mut process = Process::spawn(role, &mut command);
         let stderr = process.child().stderr.take().expect("piped");
-        let (send, lines) = mpsc::channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                let _ = send.send(line);
-            }
-        });
+        let lines = process::lines(stderr);
         let mut log = Vec::new();
         loop {
-            let line = lines.recv_timeout(PATIENCE);
+            let line = lines.recv_timeout(TIMEOUT);
             let line = line.unwrap_or_else(|_| panic!("the {role} is not started: {log:?}"));
             let admin = line
                 .split_once("admin=")
@@ -73,27 +62,17 @@ impl Role {
     async fn readyz(&self) -> (u16, String) {
         let answer = http::get(&format!("{}/readyz", self.admin)).await;
         let answer = answer.expect("it answers");
-        (
-            answer.status,
-            String::from_utf8_lossy(&answer.body).into_owned(),
-        )
+        (answer.status, answer.text().into_owned())
     }
 
     /// Waits until `/readyz` tells this.
     async fn says(&self, status: u16, words: &[&str]) {
-        let deadline = Instant::now() + PATIENCE;
-        let mut ticks = interval(Duration::from_millis(100));
-        loop {
-            ticks.tick().await;
+        eventually(&format!("{status} {words:?}"), async || {
             let (found, text) = self.readyz().await;
-            if found == status && words.iter().all(|word| text.contains(word)) {
-                return;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "not {status} {words:?}, but {found} {text}"
-            );
-        }
+            let matches = found == status && words.iter().all(|word| text.contains(word));
+            matches.then_some(()).ok_or(format!("{found} {text}"))
+        })
+        .await;
     }
 }
 
@@ -193,7 +172,7 @@ fn a_configuration_is_checked_with_its_files() {
             let file = files.write("refused.toml", &config);
             let mut command = longspan(&["relay", "--config", &file]);
             let mut relay = Process::spawn("relay", command.stderr(Stdio::null()));
-            assert!(!relay.wait(PATIENCE).success(), "{to}: it ran");
+            assert!(!relay.wait().success(), "{to}: it ran");
         }
     }
 }
@@ -230,7 +209,7 @@ async fn a_relay_says_why_it_is_not_ready() {
         let peers = state["state"]["peers"].as_array().expect("peers").len();
         (peers == 1).then_some(())
     };
-    eventually("the relays are connected", PATIENCE, connected).await;
+    eventually("the relays are connected", connected).await;
     files.issue("relay-1", &["relay-1"], -3 * DAY..-DAY);
     relay
         .says(
@@ -292,7 +271,7 @@ async fn errors_towards_a_controller_name_their_cause() {
                 .to_owned();
             words.iter().all(|word| last.contains(word)).then_some(())
         };
-        eventually(&format!("{words:?}"), PATIENCE, told).await;
+        eventually(&format!("{words:?}"), told).await;
         assert!(!last.contains("transport error"), "{last}");
     }
 }

@@ -1,25 +1,19 @@
 //! `longspan status` and `longspan events` on a running backbone.
 
-use std::{fs, process::Stdio, time::Duration};
+use std::{fs, process::Stdio};
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::Process};
 use serde_json::Value;
 
-use crate::kit::{backbone::Backbone, command::longspan, process::Process};
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::kit::{backbone::Backbone, command::longspan};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_and_events_show_what_happens_to_a_backbone() {
     let backbone = Backbone::start(&["--regions", "hk,sg", "--no-sample"]);
-    let run = |line: &str| {
-        let (code, out, errors) = backbone.run(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(code, 0, "{line}: {errors}");
-        out
-    };
+    let run = |line: &str| backbone.run_line(line);
     let status_has = async |text: &str| {
         let check = async || Some(run("status")).filter(|out| out.contains(text));
-        eventually(text, PATIENCE, check).await
+        eventually(text, check).await
     };
     let healthy = status_has("Nothing needs attention").await;
     let versions = concat!(env!("CARGO_PKG_VERSION"), " (1 controller, 4 nodes)");
@@ -38,7 +32,7 @@ async fn status_and_events_show_what_happens_to_a_backbone() {
     let _follow = Process::spawn("events --follow", &mut follow);
     let followed = async |text: &str| {
         let check = async || fs::read_to_string(&log).ok().filter(|it| it.contains(text));
-        eventually(text, PATIENCE, check).await
+        eventually(text, check).await
     };
     followed("node hk-relay-1: connected").await;
 
@@ -66,7 +60,7 @@ async fn status_and_events_show_what_happens_to_a_backbone() {
         "bob",
     ];
     let uncordoned = async || (backbone.run(&uncordon).0 == 0).then_some(());
-    eventually("it leads again", PATIENCE, uncordoned).await;
+    eventually("it leads again", uncordoned).await;
     let all = followed("node hk-edge-1: cordon removed by bob: done").await;
     assert_eq!(all.matches("cordon set by ann: cables").count(), 1, "{all}");
 }

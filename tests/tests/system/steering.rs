@@ -1,18 +1,16 @@
 //! Users are sent to the best edge, and away from a full one.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::{Request, Response, body::Incoming};
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-use longspan_tests::eventually;
+use http_body_util::BodyExt;
+use hyper::{Response, body::Incoming};
+use longspan_tests::{eventually, http, within};
 use serde_json::{Value, json};
 use tokio::{sync::Semaphore, task::JoinSet};
 
-use crate::kit::{backbone::Backbone, flv::Viewer, http, media};
+use super::tenants::Api;
+use crate::kit::{backbone::Backbone, flv::Viewer, media};
 
-const BOUND: Duration = Duration::from_secs(60);
 const REGIONS: [&str; 3] = ["hk", "sg", "jp-tokyo"];
 /// Documentation addresses (RFC 5737), which appear only in headers.
 const RULES: &str = "192.0.2.0/24 = sg, 198.51.100.0/24 = jp-tokyo";
@@ -27,40 +25,22 @@ fn limit() -> usize {
     set.map_or(20, |it| it.parse().expect("a number"))
 }
 
-async fn send(method: &str, url: &str, headers: &[(&str, &str)], body: &str) -> Response<Incoming> {
-    let mut request = Request::builder().method(method).uri(url);
+async fn send(method: &str, url: &str, headers: &[(&str, &str)]) -> Response<Incoming> {
+    let mut request = http::Request::new(method, url);
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(name, value);
     }
-    let body = Full::new(Bytes::from(body.to_owned()));
-    let client = Client::builder(TokioExecutor::new()).build_http();
-    let response = client.request(request.body(body).expect("a request")).await;
-    response.unwrap_or_else(|error| panic!("{url}: {error:?}"))
+    request.open().await.expect("a response")
 }
 
 async fn json_of(response: Response<Incoming>) -> Value {
-    let body = response.into_body().collect().await.expect("a body");
-    serde_json::from_slice(&body.to_bytes()).expect("JSON")
+    http::Answer::read(response).await.expect("a body").json()
 }
 
 fn location(response: &Response<Incoming>) -> String {
     assert_eq!(response.status(), 307);
     let location = response.headers()["location"].to_str();
     location.expect("text").to_owned()
-}
-
-async fn post(backbone: &Backbone, path: &str, body: Value) -> Value {
-    let text = |key: &str| backbone.info[key].as_str().expect("text");
-    let url = format!("{}/api/v1{path}", text("dashboard").trim_end_matches('/'));
-    let bearer = format!("Bearer {}", text("admin_token"));
-    let headers = [
-        ("authorization", &*bearer),
-        ("content-type", "application/json"),
-    ];
-    let response = send("POST", &url, &headers, &body.to_string()).await;
-    let (status, answer) = (response.status(), json_of(response).await);
-    assert_eq!(status, 200, "{path}: {answer}");
-    answer
 }
 
 /// Each edge's load in the operator API.
@@ -75,7 +55,7 @@ async fn loads(backbone: &Backbone) -> Vec<Value> {
 async fn wait_for_steering(backbone: &Backbone) {
     for region in REGIONS {
         let url = format!("{}/go/edges/lesson", backbone.region(region).http);
-        eventually("three edges", BOUND, async || {
+        eventually("three edges", async || {
             let edges = http::get(&url).await.ok()?.json();
             (edges.as_array()?.len() == 3).then_some(())
         })
@@ -90,8 +70,8 @@ async fn three_times_an_edges_limit_ask_it_at_once_and_all_are_served() {
     let backbone = Backbone::start_with(&["--regions", &REGIONS.join(",")], &env);
     wait_for_steering(&backbone).await;
     let url = format!("{}/live/lesson/teacher.flv", backbone.region("hk").http);
-    eventually("the lesson", BOUND, async || {
-        (send("HEAD", &url, &[], "").await.status() == 200).then_some(())
+    eventually("the lesson", async || {
+        send("HEAD", &url, &[]).await.status() == 200
     })
     .await;
 
@@ -101,10 +81,10 @@ async fn three_times_an_edges_limit_ask_it_at_once_and_all_are_served() {
         let (mut url, connecting) = (url.clone(), connecting.clone());
         crowd.spawn(async move {
             let _turn = connecting.acquire().await;
-            let mut response = send("GET", &url, &[], "").await;
+            let mut response = send("GET", &url, &[]).await;
             if response.status() == 307 {
                 url = location(&response);
-                response = send("GET", &url, &[], "").await;
+                response = send("GET", &url, &[]).await;
             }
             if response.status() != 200 {
                 panic!("{url}: {}", json_of(response).await);
@@ -115,8 +95,8 @@ async fn three_times_an_edges_limit_ask_it_at_once_and_all_are_served() {
     let mut viewers = crowd.join_all().await;
     let mut served = BTreeMap::<&str, usize>::new();
     for (url, body) in &mut viewers {
-        let first = tokio::time::timeout(BOUND, body.frame()).await;
-        let first = first.expect("media").expect("a frame").expect("no error");
+        let first = within("media", body.frame()).await;
+        let first = first.expect("a frame").expect("no error");
         assert!(first.data_ref().is_some_and(|it| it.starts_with(b"FLV")));
         *served.entry(url).or_default() += 1;
     }
@@ -124,15 +104,14 @@ async fn three_times_an_edges_limit_ask_it_at_once_and_all_are_served() {
     assert_eq!(served.values().copied().collect::<Vec<_>>(), [limit; 3]);
 
     // An edge redirects only once.
-    let again = send("GET", &format!("{url}?redirected=1"), &[], "").await;
+    let again = send("GET", &format!("{url}?redirected=1"), &[]).await;
     assert_eq!(json_of(again).await["error"], "too_many_viewers");
-    eventually("the load in the API", BOUND, async || {
+    eventually("the load in the API", async || {
         let is_full = |load: &Value| {
             load["sessions"].as_u64() >= Some(limit as u64) && load["viewers"] == limit
         };
         let loads = loads(&backbone).await;
-        (loads.iter().all(is_full) && loads.iter().any(|it| it["bps"].as_u64() > Some(0)))
-            .then_some(())
+        loads.iter().all(is_full) && loads.iter().any(|it| it["bps"].as_u64() > Some(0))
     })
     .await;
 }
@@ -146,8 +125,8 @@ async fn an_edge_at_its_cpu_limit_refuses_viewers_and_reports_that_it_is_full() 
     ];
     let backbone = Backbone::start_with(&["--regions", "hk"], &env);
     let url = format!("{}/live/lesson/teacher.flv", backbone.region("hk").http);
-    eventually("a refusal", BOUND, async || {
-        let response = send("GET", &url, &[], "").await;
+    eventually("a refusal", async || {
+        let response = send("GET", &url, &[]).await;
         let is_refused =
             response.status() == 503 && json_of(response).await["error"] == "overloaded";
         let load = loads(&backbone).await.pop()?;
@@ -167,20 +146,19 @@ async fn a_redirect_leads_to_the_users_edge_and_allows_what_the_token_does() {
     wait_for_steering(&backbone).await;
     let [hk, sg, tokyo] = REGIONS.map(|region| backbone.region(region).http);
     let mint = ["key", "token", "--room", "lesson", "--identity", "anna"];
-    let (code, token, errors) = backbone.run(&mint);
-    assert_eq!(code, 0, "{errors}");
+    let token = backbone.run_ok(&mint);
     let (token, bearer) = (token.trim(), format!("Bearer {}", token.trim()));
     let go = async |method: &str, path: &str, from| {
         let headers = [("authorization", &*bearer), from];
-        send(method, &format!("{hk}/go{path}"), &headers, "").await
+        send(method, &format!("{hk}/go{path}"), &headers).await
     };
-    let error = async |url: &str| json_of(send("GET", url, &[], "").await).await["error"].clone();
+    let error = async |url: &str| json_of(send("GET", url, &[]).await).await["error"].clone();
 
     let flv = location(&go("GET", "/live/lesson/teacher.flv?audio=aac", IN_SG).await);
     let expected = format!("{sg}/live/lesson/teacher.flv?audio=aac&token=go1.");
     assert!(flv.starts_with(&expected) && !flv.contains(token), "{flv}");
-    let mut viewer = eventually("a viewer", BOUND, async || Viewer::open(&flv).await.ok()).await;
-    assert!(viewer.next_video(BOUND).await.is_some());
+    let mut viewer = Viewer::once_live(&flv).await;
+    assert!(viewer.next_video().await.is_some());
     assert_eq!(error(&flv.replace(&sg, &tokyo)).await, "token_invalid");
     assert_eq!(
         error(&flv.replace("teacher", "other")).await,
@@ -190,9 +168,9 @@ async fn a_redirect_leads_to_the_users_edge_and_allows_what_the_token_does() {
     // The offer is checked after the credential.
     let whep = location(&go("POST", "/whep/lesson/teacher", IN_TOKYO).await);
     assert!(whep.starts_with(&format!("{tokyo}/whep/")), "{whep}");
-    assert_eq!(send("POST", &whep, &[], "").await.status(), 415);
+    assert_eq!(send("POST", &whep, &[]).await.status(), 415);
     let as_whip = whep.replace("/whep/", "/whip/");
-    assert_eq!(send("POST", &as_whip, &[], "").await.status(), 401);
+    assert_eq!(send("POST", &as_whip, &[]).await.status(), 401);
     assert_eq!(go("POST", "/whip/lesson/anna", IN_SG).await.status(), 403);
     let page = location(&go("GET", "/classroom/lesson", IN_TOKYO).await);
     assert_eq!(page, format!("{tokyo}/classroom/lesson"));
@@ -207,18 +185,14 @@ async fn a_redirect_leads_to_the_users_edge_and_allows_what_the_token_does() {
     // A draining edge passes its players on, with a credential for the next one.
     let sg_edge = backbone.region("sg").edge;
     let reason = json!({ "reason": "test" });
-    post(
-        &backbone,
-        &format!("/nodes/{sg_edge}/drain"),
-        reason.clone(),
-    )
-    .await;
-    let moved = eventually("a redirect", BOUND, async || {
+    Api::admin(&backbone)
+        .post(&format!("/nodes/{sg_edge}/drain"), reason.clone())
+        .await;
+    let moved = eventually("a redirect", async || {
         let response = send(
             "GET",
             &hls.replace("/hls/lesson/teacher/index.m3u8", "/live/lesson/teacher.flv"),
             &[],
-            "",
         )
         .await;
         (response.status() == 307).then(|| location(&response))
@@ -227,24 +201,30 @@ async fn a_redirect_leads_to_the_users_edge_and_allows_what_the_token_does() {
     assert!(Viewer::open(&moved).await.is_ok(), "{moved}");
 
     let policy = |country: &str| json!({ "residency": [country], "reason": "test" });
-    post(&backbone, "/rooms/lesson/policy", policy("JP")).await;
-    eventually("the edge in Japan", BOUND, async || {
+    Api::admin(&backbone)
+        .post("/rooms/lesson/policy", policy("JP"))
+        .await;
+    eventually("the edge in Japan", async || {
         let edges = json_of(go("GET", "/edges/lesson", IN_SG).await).await;
         (edges.as_array()?.len() == 1 && edges[0]["http"] == tokyo).then_some(())
     })
     .await;
     let fresh = location(&go("GET", "/live/lesson/teacher.flv", IN_SG).await);
     assert!(fresh.starts_with(&tokyo), "{fresh}");
-    post(&backbone, "/rooms/lesson/policy", policy("SG")).await;
-    eventually("no edge", BOUND, async || {
+    Api::admin(&backbone)
+        .post("/rooms/lesson/policy", policy("SG"))
+        .await;
+    eventually("no edge", async || {
         let refusal = json_of(go("GET", "/edges/lesson", IN_SG).await).await;
-        (refusal["error"] == "no_edge").then_some(())
+        refusal["error"] == "no_edge"
     })
     .await;
 
-    post(&backbone, "/rooms/lesson/participants/anna/remove", reason).await;
-    eventually("the removal", BOUND, async || {
-        (send("HEAD", &fresh, &[], "").await.status() == 403).then_some(())
+    Api::admin(&backbone)
+        .post("/rooms/lesson/participants/anna/remove", reason)
+        .await;
+    eventually("the removal", async || {
+        send("HEAD", &fresh, &[]).await.status() == 403
     })
     .await;
     assert_eq!(error(&fresh).await, "removed");
@@ -258,16 +238,16 @@ async fn nobody_is_steered_to_an_edge_whose_public_url_does_not_lead_to_it() {
     let server = tokio::spawn(axum::serve(listener, axum::Router::new()).into_future());
     let env = [("LONGSPAN_HTTP_PUBLIC_URL", &*url)];
     let backbone = Backbone::start_with(&["--no-sample", "--regions", "hk,sg"], &env);
-    eventually("the failed checks", BOUND, async || {
+    eventually("the failed checks", async || {
         let has_failed =
             |load: &Value| load["url_error"] == "it leads to no edge (status 404 Not Found)";
-        loads(&backbone).await.iter().all(has_failed).then_some(())
+        loads(&backbone).await.iter().all(has_failed)
     })
     .await;
     let hk = backbone.region("hk").http;
-    let stays = send("GET", &format!("{hk}/go/live/a/b.flv?track=low"), &[], "").await;
+    let stays = send("GET", &format!("{hk}/go/live/a/b.flv?track=low"), &[]).await;
     assert_eq!(location(&stays), "../../../live/a/b.flv?track=low");
-    let listed = json_of(send("GET", &format!("{hk}/edges"), &[], "").await).await;
+    let listed = json_of(send("GET", &format!("{hk}/edges"), &[]).await).await;
     assert_eq!(listed.as_array().map(Vec::len), Some(2));
     server.abort();
 }

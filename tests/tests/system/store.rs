@@ -4,18 +4,19 @@ use std::{
     fs::{self, File},
     path::Path,
     process::{Command, Stdio},
-    time::Duration,
 };
 
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{
+    etcd::Etcd,
+    eventually, free_address, http,
+    process::{Process, signal},
+};
 
 use crate::kit::{
     backbone::Backbone,
     command::binary,
-    etcd::Etcd,
     flv::{Viewer, assert_intact},
-    http, media,
-    process::{Process, signal},
+    media,
 };
 
 fn holds(keys: &[String], key: &str) -> bool {
@@ -40,16 +41,10 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
     let to = backbone.region("sg");
     let url = format!("{}/live/class/teacher.flv", to.http);
     let _publisher = media::publish(&format!("{}/live/class/teacher", from.rtmp), None);
-    let viewer = eventually(
-        "a viewer in Singapore",
-        Duration::from_secs(30),
-        async || Viewer::open(&url).await.ok(),
-    )
-    .await
-    .record();
+    let viewer = Viewer::once_live(&url).await.record();
     let watched = format!("{}/live/class/teacher.flv", backbone.region("hk").http);
     let mut in_hk = Viewer::open(&watched).await.expect("a viewer in Hong Kong");
-    assert!(in_hk.next_video(Duration::from_secs(10)).await.is_some());
+    assert!(in_hk.next_video().await.is_some());
 
     let room = "/longspan/v1/tenants/default/rooms/class";
     let hk = backbone.region("hk");
@@ -61,35 +56,27 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
         format!("{room}/edges/{}", to.edge),
         format!("{room}/edges/{}", hk.edge),
     ];
-    eventually(
-        "nodes, room, stream and edges stand in etcd",
-        Duration::from_secs(20),
-        async || {
-            let keys = etcd.keys();
-            expected.iter().all(|key| holds(&keys, key)).then_some(())
-        },
-    )
+    eventually("nodes, room, stream and edges stand in etcd", async || {
+        let keys = etcd.keys();
+        expected.iter().all(|key| holds(&keys, key))
+    })
     .await;
 
     // An edge that dies: its lease takes its records away.
     signal(backbone.child(&hk.edge), "KILL");
     drop(in_hk);
-    eventually(
-        "the killed edge's records vanish",
-        Duration::from_secs(40),
-        async || {
-            let keys = etcd.keys();
-            let gone = !holds(&keys, &expected[1]) && !holds(&keys, &expected[5]);
-            (gone && holds(&keys, &expected[4])).then_some(())
-        },
-    )
+    eventually("the killed edge's records vanish", async || {
+        let keys = etcd.keys();
+        let gone = !holds(&keys, &expected[1]) && !holds(&keys, &expected[5]);
+        gone && holds(&keys, &expected[4])
+    })
     .await;
 
     // The store is lost under a running lesson: it continues for 20 s.
     let before = version(&backbone).await;
     etcd.kill();
     let from_frame = viewer.pictures().len();
-    let frames = eventually("the lesson runs on", Duration::from_secs(60), async || {
+    let frames = eventually("the lesson runs on", async || {
         let frames = viewer.pictures().split_off(from_frame);
         (frames.last()?.timestamp - frames.first()?.timestamp >= 20_000).then_some(frames)
     })
@@ -100,7 +87,7 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
     etcd.run();
     let second = format!("{}/live/evening/teacher.flv", to.http);
     let mut retry = None;
-    let mut evening = eventually("a new room opens", Duration::from_secs(60), async || {
+    let mut evening = eventually("a new room opens", async || {
         if retry.as_mut().is_none_or(|p: &mut Process| !p.is_running()) {
             retry = Some(media::publish(
                 &format!("{}/live/evening/teacher", from.rtmp),
@@ -110,22 +97,11 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
         Viewer::open(&second).await.ok()
     })
     .await;
-    assert!(evening.next_video(Duration::from_secs(10)).await.is_some());
-    let (code, _, errors) = backbone.run(&[
-        "lab",
-        "link",
-        "degrade",
-        "cn-shanghai",
-        "hk",
-        "--delay",
-        "400ms",
-    ]);
-    assert_eq!(code, 0, "{errors}");
-    eventually(
-        "the table version advances",
-        Duration::from_secs(40),
-        async || (version(&backbone).await != before).then_some(()),
-    )
+    assert!(evening.next_video().await.is_some());
+    backbone.run_line("lab link degrade cn-shanghai hk --delay 400ms");
+    eventually("the table version advances", async || {
+        version(&backbone).await != before
+    })
     .await;
     let keys = etcd.keys();
     assert!(
@@ -138,7 +114,7 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_etcd_that_is_not_there_is_named_and_tried_again() {
     const TOKEN: &str = "0123456789abcdef";
-    let mut etcd = Etcd::new();
+    let mut etcd = Etcd::prepare();
     let folder = tempfile::tempdir().expect("a temporary directory");
     let (api, log) = (free_address(), folder.path().join("log.txt"));
     fs::write(folder.path().join("token"), TOKEN).expect("written");
@@ -163,20 +139,17 @@ async fn an_etcd_that_is_not_there_is_named_and_tried_again() {
         let lines = said.lines().filter(|line| line.contains("retrying"));
         lines.filter(|line| line.contains(&etcd.client)).count()
     };
-    eventually("it tries again", Duration::from_secs(40), async || {
-        (tries() >= 2).then_some(())
-    })
-    .await;
+    eventually("it tries again", async || tries() >= 2).await;
     let url = format!("http://{api}/api/v1/nodes");
     let answer = http::get_as(&url, Some(TOKEN)).await.expect("an answer");
-    let body = String::from_utf8_lossy(&answer.body).into_owned();
+    let body = answer.text().into_owned();
     assert_eq!(answer.status, 503, "{body}");
     assert!(body.contains(&etcd.client), "{body}");
     assert!(controller.is_running());
 
     // No restart is needed once it is there.
     etcd.run();
-    eventually("it leads", Duration::from_secs(40), async || {
+    eventually("it leads", async || {
         let answer = http::get_as(&url, Some(TOKEN)).await.ok()?;
         (answer.status == 200).then_some(())
     })

@@ -18,22 +18,22 @@ use std::{
     net::{TcpListener, UdpSocket},
     path::{Path, PathBuf},
     process::Command,
-    time::{Duration, UNIX_EPOCH},
+    time::UNIX_EPOCH,
 };
 
 use longspan_relay::tls::Identity;
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{
+    eventually, free_address, http,
+    nodes::Ca,
+    process::{Process, stdout_of},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::recording::items;
 use crate::{
-    kit::{
-        backbone::Backbone, command::longspan, flv::Viewer, http, media, namespace::has_run_inside,
-        process::Process,
-    },
+    kit::{backbone::Backbone, command::longspan, flv::Viewer, media, namespace::has_run_inside},
     promises::messages::{JSON, Socket, hello, with},
-    relay::world::Ca,
 };
 
 const REGIONS: &str = "cn-beijing,hk,de-frankfurt";
@@ -85,9 +85,7 @@ fn configurations_are_still_valid() {
         let file = folder.expect("a folder").path().join("config.toml");
         let file = file.to_str().expect("text");
         // No certificates are stored.
-        let output = longspan(&["config", "validate", "--keys-only", file]).output();
-        let output = output.expect("longspan runs");
-        assert!(output.status.success(), "{file}: {output:?}");
+        stdout_of(&mut longspan(&["config", "validate", "--keys-only", file]));
     }
 }
 
@@ -104,7 +102,7 @@ async fn assert_responses(backbone: &Backbone, fixture: &str) {
     let responses: Value = serde_json::from_slice(&responses).expect("JSON");
     for (path, expected) in responses.as_object().expect("paths") {
         // A room's log answers once it has a leader, and a report is complete once every node has answered.
-        let found = eventually(path, Duration::from_secs(60), async || {
+        let found = eventually(path, async || {
             let found = backbone.api(&format!("/api/v1/{path}")).await;
             let is_complete = items(&found["incomplete"]).is_empty();
             (is_complete && found["error"] != "unavailable").then_some(found)
@@ -165,9 +163,8 @@ async fn messages_state_and_the_stream_key_of_e32e0c8_are_there() {
     let ingest = format!("{}/live/{}", backbone.region("cn-beijing").rtmp, key.trim());
     let _encoder = media::publish(&ingest, None);
     let url = format!("{}/live/alpha/teacher.flv", backbone.region("hk").http);
-    let timeout = Duration::from_secs(60);
-    eventually("video of the stream key's publisher", timeout, async || {
-        Viewer::open(&url).await.ok()?.next_video(timeout).await
+    eventually("video of the stream key's publisher", async || {
+        Viewer::open(&url).await.ok()?.next_video().await
     })
     .await;
 }
@@ -211,8 +208,7 @@ async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
 
     // Another tenant's, with a token of the key that was there.
     let args = ["key", "token", "--room", "gamma", "--tenant", "school"];
-    let (code, token, errors) = backbone.run(&args);
-    assert_eq!(code, 0, "{errors}");
+    let token = backbone.run_ok(&args);
     let (_, welcome) = join(
         &backbone,
         "gamma",
@@ -264,7 +260,7 @@ async fn an_edge_without_a_controller_lives_on_its_stored_table() {
     let folder = data.path().join("nodes/cn-beijing-edge-1");
     let write =
         |file: &str, content: &[u8]| fs::write(folder.join(file), content).expect("written");
-    let Identity::Pem { ca, cert, key } = Ca::new().identity("cn-beijing-edge-1") else {
+    let Identity::Pem { ca, cert, key } = Ca::default().identity("cn-beijing-edge-1") else {
         panic!("it is made in memory");
     };
     write("../../ca.pem", ca.as_bytes());
@@ -297,10 +293,8 @@ async fn an_edge_without_a_controller_lives_on_its_stored_table() {
         command.args(["--set", &set]);
     }
     let _edge = Process::spawn("an edge", &mut command);
-    let epoch = eventually("the edge's table", Duration::from_secs(30), async || {
-        let shown = http::get(&format!("http://{admin}/metrics")).await.ok()?;
-        let text = String::from_utf8_lossy(&shown.body).into_owned();
-        http::metric(&text, "longspan_route_epoch", &[])
+    let epoch = eventually("the edge's table", async || {
+        http::scrape(&format!("http://{admin}"), "longspan_route_epoch", &[]).await
     });
     assert_eq!(epoch.await, 11.0);
     // The others were not to be sent to: one was cordoned, one drained.

@@ -8,10 +8,12 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Command,
-    time::Duration,
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{
+    eventually,
+    process::{Process, signal},
+};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -20,10 +22,8 @@ use crate::kit::{
     backbone::Backbone,
     flv::{Recording, Viewer, assert_intact},
     media,
-    process::{Process, signal},
 };
 
-const BOUND: Duration = Duration::from_secs(90);
 /// Between two frames of the lesson, in ms.
 const FRAME_MS: u32 = 100;
 
@@ -74,14 +74,14 @@ pub fn url(backbone: &Backbone, region: &str, track: &str) -> String {
 }
 
 pub async fn watch(url: String) -> Recording {
-    let viewer = eventually(&url, BOUND, async || Viewer::open(&url).await.ok());
+    let viewer = Viewer::once_live(&url);
     viewer.await.record()
 }
 
 /// Waits until a viewer has 30 more frames.
 pub async fn plays(viewer: &Recording) {
     let before = viewer.pictures().len();
-    eventually("more frames", BOUND, async || {
+    eventually("more frames", async || {
         viewer.pictures().len() >= before + 30
     })
     .await;
@@ -114,7 +114,6 @@ pub fn transcoders(backbone: &Backbone, region: &str) -> Vec<u32> {
 pub async fn only_transcoder(backbone: &Backbone, region: &str, other_than: u32) -> u32 {
     eventually(
         &format!("one transcoder in {region}"),
-        BOUND,
         async || match transcoders(backbone, region)[..] {
             [pid] if pid != other_than => Some(pid),
             _ => None,
@@ -129,7 +128,7 @@ pub async fn stream_info(
     what: &str,
     matches: impl Fn(&Value) -> bool,
 ) -> Value {
-    eventually(what, BOUND, async || {
+    eventually(what, async || {
         let room = backbone.room("hk", "math").await;
         items(&room["streams"])
             .iter()
@@ -140,7 +139,7 @@ pub async fn stream_info(
 }
 
 async fn status_says(backbone: &Backbone, part: &str) -> String {
-    eventually(part, BOUND, async || {
+    eventually(part, async || {
         Some(backbone.run(&["status"]).1).filter(|it| it.contains(part))
     })
     .await
@@ -167,7 +166,7 @@ async fn a_job_moves_without_losing_a_frame_and_obeys_the_quota_and_the_room() {
 
     let elsewhere = async |regions: &[&'static str]| {
         let has_job = |region: &&str| !transcoders(&backbone, region).is_empty();
-        let region = eventually("the job moves", BOUND, async || {
+        let region = eventually("the job moves", async || {
             regions.iter().copied().find(has_job)
         })
         .await;
@@ -190,7 +189,7 @@ async fn a_job_moves_without_losing_a_frame_and_obeys_the_quota_and_the_room() {
     assert!(state.is_empty() || state.contains(") Z "), "{state}");
     let job = only_transcoder(&backbone, "hk", 0).await;
     run(&backbone, "lab node restart controller-1");
-    eventually("the new leader counts it", BOUND, async || {
+    eventually("the new leader counts it", async || {
         let shown = backbone.run(&["tenant", "show", "default", "-o", "json"]).1;
         serde_json::from_str(&shown).is_ok_and(|it: Value| it["usage"]["transcodes"] == 1)
     })
@@ -205,12 +204,12 @@ async fn a_job_moves_without_losing_a_frame_and_obeys_the_quota_and_the_room() {
     assert_eq!(info["renditions"][0]["name"], "180p");
     run(&backbone, "tenant set default --unlimited transcodes");
     run(&backbone, "room create math --transcoding always");
-    eventually("both renditions run", BOUND, async || {
+    eventually("both renditions run", async || {
         transcoders(&backbone, "hk").len() == 2
     })
     .await;
     run(&backbone, "room create math --transcoding off");
-    eventually("none runs", BOUND, async || {
+    eventually("none runs", async || {
         transcoders(&backbone, "hk").is_empty()
     })
     .await;

@@ -1,20 +1,15 @@
 //! An earlier release is upgraded and rolled back, one process at a time, during a lesson.
 
-use std::{collections::BTreeMap, path::Path, process::Command, time::Duration};
+use std::{collections::BTreeMap, path::Path, process::Command};
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, process::Process};
 use serde_json::{Value, json};
 
 use super::recording::items;
 use crate::{
-    kit::{
-        backbone::Backbone, command::binary, flv::runs_on, http, member::Member, process::Process,
-        releases,
-    },
+    kit::{backbone::Backbone, command::binary, flv::runs_on, member::Member, releases},
     smoke::restart::{REGIONS, stop, watch},
 };
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 const CONTROLLER: &str = "controller-1";
 
@@ -68,16 +63,8 @@ impl Lesson {
         }
         // An edge of one release plays the stream of the other.
         let mut newcomer = watch(&self.backbone, "cn-shanghai").await;
-        let live = newcomer
-            .next_video(PATIENCE)
-            .await
-            .expect("a frame")
-            .timestamp;
-        let reached = viewer
-            .next_video(PATIENCE)
-            .await
-            .expect("a frame")
-            .timestamp;
+        let live = newcomer.next_video().await.expect("a frame").timestamp;
+        let reached = viewer.next_video().await.expect("a frame").timestamp;
         runs_on(&mut viewer, live.saturating_sub(reached) + 1_000).await;
         runs_on(&mut newcomer, 1_000).await;
 
@@ -99,7 +86,7 @@ impl Lesson {
         match self.replaced.remove(node) {
             Some(mut process) => {
                 process.signal("TERM");
-                assert!(process.wait(PATIENCE).success(), "{node}");
+                assert!(process.wait().success(), "{node}");
             }
             None => stop(&self.backbone, node).await,
         }
@@ -117,14 +104,14 @@ impl Lesson {
         self.replaced
             .insert(node.to_owned(), Process::spawn(node, &mut command));
         let url = format!("http://{}/readyz", admin(&config));
-        eventually(&format!("{node} is ready"), PATIENCE, async || {
+        eventually(&format!("{node} is ready"), async || {
             http::get(&url)
                 .await
                 .is_ok_and(|answer| answer.status == 200)
         })
         .await;
         for (list, state) in [("nodes", "up"), ("groups", "whole")] {
-            eventually(&format!("all {list} are {state}"), PATIENCE, async || {
+            eventually(&format!("all {list} are {state}"), async || {
                 let all = self.backbone.api(&format!("/api/v1/{list}")).await;
                 all[0].is_object() && items(&all).iter().all(|one| one["state"] == state)
             })

@@ -12,19 +12,20 @@ use std::{
 };
 
 use http_body_util::BodyExt;
-use longspan_tests::eventually;
+use longspan_tests::{
+    etcd::Etcd,
+    eventually, http,
+    process::{Process, signal},
+};
 use serde_json::Value;
 use tokio::{task::JoinHandle, time::sleep};
 
 use crate::kit::{
     backbone::Backbone,
     controllers::{self, Controller, TOKEN},
-    etcd::Etcd,
-    http, media,
-    process::{Process, signal},
+    media,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// Nodes record at the multiples of this time, and the leader collects shortly after.
 const INTERVAL_MS: u64 = 10_000;
 const PRICE: f64 = 1_000.0;
@@ -36,12 +37,13 @@ async fn teach(backbone: &Backbone, room: &str, received: &Arc<AtomicU64>) -> Pr
     let (_, token, _) = backbone.run(&["key", "token", "--room", room, "--identity", "anna"]);
     let url = format!("{}/live/{room}/teacher.flv?token={}", to.http, token.trim());
     let open = async || {
-        http::open(&url, None)
+        http::Request::new("GET", &url)
+            .open()
             .await
             .ok()
             .filter(|it| it.status() == 200)
     };
-    let mut body = eventually("a viewer", PATIENCE, open).await.into_body();
+    let mut body = eventually("a viewer", open).await.into_body();
     let (wanted, count) = (received.load(Ordering::Relaxed) + 500_000, received.clone());
     tokio::spawn(async move {
         while let Some(Ok(frame)) = body.frame().await {
@@ -50,18 +52,13 @@ async fn teach(backbone: &Backbone, room: &str, received: &Arc<AtomicU64>) -> Pr
         }
     });
     let has_enough = async || (received.load(Ordering::Relaxed) >= wanted).then_some(());
-    eventually("video", PATIENCE, has_enough).await;
+    eventually("video", has_enough).await;
     publisher
-}
-
-async fn metric(admin: &str, name: &str, labels: &[&str]) -> Option<f64> {
-    let body = http::get(&format!("{admin}/metrics")).await.ok()?.body;
-    http::metric(&String::from_utf8_lossy(&body), name, labels)
 }
 
 /// What the emulated network got from a node's present process.
 async fn lab_bytes(admin: &str) -> Option<f64> {
-    metric(admin, "longspan_lab_sent_bytes_total", &[]).await
+    http::scrape(admin, "longspan_lab_sent_bytes_total", &[]).await
 }
 
 /// Follows the count until the process ends: a node that started recently sends bursts, to test the capacity of its links.
@@ -93,15 +90,14 @@ async fn usage_is_within_one_percent_across_a_failover_and_restarts() {
     let (backbone, followers) = controllers::start(&etcd, folder.path(), &others, "hk,sg");
     let ([hk, sg], [next]) = (["hk", "sg"].map(|it| backbone.region(it)), &others);
     let run = |command: &str| {
-        let (code, _, errors) = backbone.run(&command.split(' ').collect::<Vec<_>>());
-        assert_eq!(code, 0, "{command}: {errors}");
+        backbone.run_line(command);
     };
     run(&format!("link price hk sg {PRICE} --both --reason tariff"));
     run("lab link degrade hk sg --loss 10% --one-way");
 
     let received = Arc::new(AtomicU64::new(0));
     let publisher = teach(&backbone, "007", &received).await;
-    eventually("the first leader counts", PATIENCE, async || {
+    eventually("the first leader counts", async || {
         let report = backbone.api("/api/v1/usage?from_ms=0").await;
         (sum(report["rows"].as_array()?, &["user_bytes"]) > 0.0).then_some(())
     })
@@ -112,7 +108,7 @@ async fn usage_is_within_one_percent_across_a_failover_and_restarts() {
     signal(backbone.child("controller-1"), "KILL");
     let wanted = received.load(Ordering::Relaxed) + 200_000;
     let has_more = async || (received.load(Ordering::Relaxed) >= wanted).then_some(());
-    eventually("more video", PATIENCE, has_more).await;
+    eventually("more video", has_more).await;
     drop(publisher);
     let file = backbone
         .data()
@@ -121,7 +117,7 @@ async fn usage_is_within_one_percent_across_a_failover_and_restarts() {
         .join("data/usage");
     let after_video = SystemTime::now() + Duration::from_secs(1);
     let is_written = async || (file.metadata().ok()?.modified().ok()? > after_video).then_some(());
-    eventually("the edge writes its usage", PATIENCE, is_written).await;
+    eventually("the edge writes its usage", is_written).await;
     let mut of_ended = lab_bytes(&sg.edge_admin).await.unwrap();
     run(&format!("lab node kill {}", sg.edge));
     signal(followers[0].id(), "CONT");
@@ -136,7 +132,7 @@ async fn usage_is_within_one_percent_across_a_failover_and_restarts() {
             .all(|it| it["table_acked"].is_string()))
         .then_some(())
     };
-    eventually("the nodes have the next leader", PATIENCE, has_leader).await;
+    eventually("the nodes have the next leader", has_leader).await;
     drop(teach(&backbone, "math", &received).await);
     let at_exit = lab_bytes_at_exit(&sg.edge_admin).await;
     run(&format!("lab node restart {}", sg.edge));
@@ -150,7 +146,7 @@ async fn usage_is_within_one_percent_across_a_failover_and_restarts() {
     };
     let is_close = |counted: f64, expected: f64| (counted / expected - 1.0).abs() <= 0.01;
     // Links are never silent, so the lab's counts are read when the nodes record.
-    let links = eventually("usage within 1 %", PATIENCE, async || {
+    let links = eventually("usage within 1 %", async || {
         let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
         sleep(Duration::from_millis(
             INTERVAL_MS - now_ms % INTERVAL_MS + 125,
@@ -234,7 +230,7 @@ async fn usage_is_within_one_percent_across_a_failover_and_restarts() {
         assert!(usage(token, options).contains(expected), "{options}");
     }
     let admin = format!("http://{}", next.admin);
-    let counted = metric(
+    let counted = http::scrape(
         &admin,
         "longspan_tenant_user_bytes_total",
         &["tenant=\"default\""],

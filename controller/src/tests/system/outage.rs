@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use longspan_proto::control::Role;
+use longspan_tests::{eventually, within};
 use tonic::Code;
 
 use crate::EtcdConfig;
 use crate::tests::{
     Running, StoreConfig, TOKEN,
     node::{self, Node},
-    soon, test_etcd,
+    test_etcd,
 };
 use longspan_store::{Error, Store};
 
@@ -45,15 +46,11 @@ async fn while_alive<T>(nodes: &[&Node], what: impl Future<Output = T>) -> T {
 }
 
 async fn until_keys(etcd: &test_etcd::Server, right: impl Fn(&[String]) -> bool) -> Vec<String> {
-    let mut every = tokio::time::interval(Duration::from_millis(100));
-    for _ in 0..400 {
-        every.tick().await;
-        let keys = keys(etcd).await;
-        if right(&keys) {
-            return keys;
-        }
-    }
-    panic!("the keys stay {:#?}", keys(etcd).await);
+    eventually("the keys", async || match keys(etcd).await {
+        keys if right(&keys) => Ok(keys),
+        keys => Err(keys.join(", ")),
+    })
+    .await
 }
 
 const STREAM: &str = "/longspan/v1/tenants/default/rooms/class/streams/teacher";
@@ -198,7 +195,7 @@ async fn controller_waits_for_etcd_to_start() {
     let result = result.err().expect("nobody leads");
     assert_eq!(result.code(), Code::Unavailable);
     etcd.run();
-    soon(controller.ready.wait()).await;
+    within("it is ready", controller.ready.wait()).await;
     Node::relay(&controller.grpc, "hk-relay").await;
 }
 
@@ -237,13 +234,8 @@ async fn lost_embedded_store_is_named_and_needs_no_restart() {
     assert_eq!(room["streams"][0]["generation"], "0.1", "what runs goes on");
 
     std::fs::rename(&away, &folder).unwrap();
-    let mut every = tokio::time::interval(Duration::from_millis(20));
-    soon(while_alive(&[&edge], async {
-        while controller.ready.check().is_err() {
-            every.tick().await;
-        }
-    }))
-    .await;
+    let ready = eventually("it is ready", async || controller.ready.check());
+    while_alive(&[&edge], ready).await;
     let again = edge.claim("class", "teacher", "ann").await.unwrap();
     assert_eq!(again.generation, claim.generation + 1);
     edge.claim("evening", "teacher", "ann").await.unwrap();
@@ -311,7 +303,7 @@ async fn a_second_controller_of_the_same_name_does_not_take_over() {
             }
         }
     };
-    let why = soon(refused).await;
+    let why = within("refused", refused).await;
     assert!(
         why.contains(&first.grpc) && why.contains(&second.grpc),
         "{why}"
@@ -322,7 +314,7 @@ async fn a_second_controller_of_the_same_name_does_not_take_over() {
     // It may have been an earlier run on a machine that is gone.
     first.stop().await;
     let mut ready = second.ready.clone();
-    soon(ready.wait()).await;
+    within("it is ready", ready.wait()).await;
 }
 
 #[tokio::test]
@@ -337,13 +329,9 @@ async fn leader_compacts_etcd_and_others_can_still_take_over() {
     let second = start("controller-2").await;
     let store = etcd.store().await;
     // The first revision of all.
-    let forgotten = async {
-        while store.read("/", Some(2)).await.is_ok() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        store.read("/", Some(2)).await
-    };
-    let result = soon(forgotten).await;
+    let read = async || store.read("/", Some(2)).await;
+    eventually("it is compacted", async || read().await.is_err()).await;
+    let result = read().await;
     assert!(matches!(result, Err(Error::Compacted { .. })), "{result:?}");
     // The follower has to watch again, from a revision that was compacted.
     etcd.kill();
@@ -356,7 +344,7 @@ async fn leader_compacts_etcd_and_others_can_still_take_over() {
             assert_eq!(why.code(), Code::Unavailable, "{why}");
         }
     };
-    soon(joined).await;
+    within("joined", joined).await;
 }
 
 #[tokio::test]

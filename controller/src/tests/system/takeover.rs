@@ -6,14 +6,14 @@ use longspan_proto::{
     LEADER_METADATA,
     control::{self, Role},
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, within};
 use longspan_topology::encoding;
 use tonic::{Code, Status};
 
 use crate::tests::{
     Running, StoreConfig, TOKEN,
     node::{self, Node, info},
-    soon, test_etcd,
+    test_etcd,
 };
 use crate::{EtcdConfig, Limits};
 
@@ -104,7 +104,7 @@ async fn takeover_is_fast_and_changes_no_route() {
 
     // One of them forwards to the other.
     for controller in [&second, &third] {
-        let asked = eventually("it knows the leader", Duration::from_secs(30), async || {
+        let asked = eventually("it knows the leader", async || {
             let (status, body) = controller.get_as("/api/v1/overrides", Some(TOKEN)).await;
             (status == 200).then_some(body)
         });
@@ -152,7 +152,7 @@ async fn loss_of_all_controllers_and_etcd_changes_no_route() {
             }
         }
     };
-    soon(gone).await;
+    within("gone", gone).await;
     etcd.kill();
     etcd.run();
     etcd.answers().await;
@@ -183,7 +183,7 @@ async fn loss_of_all_controllers_and_etcd_changes_no_route() {
             }
         }
     };
-    let mut back = soon(joined).await;
+    let mut back = within("joined", joined).await;
     back.watch("class").await;
     let relay = rejoin(&[&second], &relay, true).await;
     let other = rejoin(&[&second], &other, true).await;
@@ -257,13 +257,11 @@ async fn a_standby_is_not_ready_while_etcd_is_down() {
     let _leader = start("controller-1", &etcd).await;
     let standby = start("controller-2", &etcd).await;
     let until_ready_is = async |expected: bool| {
-        let mut every = tokio::time::interval(Duration::from_millis(50));
-        while standby.ready.check().is_ok() != expected {
-            every.tick().await;
-        }
+        let has_changed = async || standby.ready.check().is_ok() == expected;
+        eventually("its readiness changes", has_changed).await;
     };
     etcd.kill();
-    soon(until_ready_is(false)).await;
+    until_ready_is(false).await;
     etcd.run();
-    soon(until_ready_is(true)).await;
+    until_ready_is(true).await;
 }

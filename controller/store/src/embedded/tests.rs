@@ -9,13 +9,12 @@ use std::{
     },
 };
 
+use longspan_tests::{TIMEOUT, eventually, within};
 use redb::{BackendError, Builder, StorageBackend, backends::FileBackend};
 
 use super::*;
 use crate::{Event, Write};
 
-/// The longest wait for something that must happen.
-const TIMEOUT: Duration = Duration::from_secs(30);
 const ENOSPC: i32 = 28;
 const EIO: i32 = 5;
 
@@ -126,14 +125,9 @@ fn put(key: &str, lease: Option<LeaseId>) -> Txn {
     }
 }
 
-async fn soon<T>(what: impl Future<Output = T>) -> T {
-    let done = tokio::time::timeout(TIMEOUT, what).await;
-    done.expect("it happens in time")
-}
-
 /// Reads everything, once the store answers.
 async fn read(store: &Embedded) -> Snapshot {
-    soon(async {
+    within("a snapshot", async {
         loop {
             match store.read("", None).await {
                 Ok(snapshot) => return snapshot,
@@ -151,7 +145,7 @@ fn keys(snapshot: &Snapshot) -> Vec<&str> {
 
 /// Opens the file again once the task of a dropped store has closed it.
 async fn reopen(path: &Path) -> Embedded {
-    soon(async {
+    within("the file is closed", async {
         loop {
             match Embedded::open(path).await {
                 Ok(store) => return store,
@@ -265,7 +259,7 @@ async fn full_disk_is_named_and_unwritten_changes_are_dropped() {
     assert_eq!(keys(&read(&store).await), ["a"]);
     store.keep_alive(9).await.expect("leases are there still");
     let next = store.commit(put("d", None)).await.unwrap();
-    let result = soon(watch.next()).await.unwrap();
+    let result = within("a change", watch.next()).await.unwrap();
     assert_eq!((result.revision, result.events.len()), (next, 1));
 }
 
@@ -292,7 +286,7 @@ async fn memory_and_disk_agree_after_any_failed_write() {
         let last = store.commit(put("z", None)).await.unwrap();
         let mut seen = vec!["a".to_owned()];
         while seen.last().is_none_or(|key| key != "z") {
-            let batch = soon(watch.next()).await.unwrap();
+            let batch = within("a change", watch.next()).await.unwrap();
             for event in batch.events {
                 let Event::Put(entry) = event else {
                     panic!("{event:?}")
@@ -324,7 +318,7 @@ async fn start_on_a_full_disk_waits_for_space() {
     drop(reopen(&path).await);
 
     faults.fail(ENOSPC, 0);
-    let store = soon(async {
+    let store = within("the file is closed", async {
         loop {
             match on(&path, &faults, TIMEOUT).await {
                 Ok(store) => return store,
@@ -401,10 +395,8 @@ async fn removed_file_is_restored_and_a_replaced_one_is_used() {
     drop(other);
     std::fs::rename(&backup, &path).unwrap();
     // It is noticed even if nothing is written.
-    soon(async {
-        while keys(&read(&store).await) != ["of the backup"] {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+    eventually("the backup is read", async || {
+        keys(&read(&store).await) == ["of the backup"]
     })
     .await;
 }

@@ -2,13 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_tests::within;
+
 use crate::{
     Batch, Compare, Entry, Error, Event, MAX_OPERATIONS, MAX_VALUE, Order, Snapshot, Store, Txn,
     Write, embedded::Embedded, test_etcd,
 };
-
-/// The longest wait for something that the contract promises.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn put(key: &str, value: &str) -> Write {
     Write::Put {
@@ -35,12 +34,6 @@ fn txn(compares: &[Compare], writes: &[Write]) -> Txn {
 
 fn keys(snapshot: &Snapshot) -> Vec<&str> {
     snapshot.entries.iter().map(|e| &*e.key).collect()
-}
-
-async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, what)
-        .await
-        .expect("it happens in time")
 }
 
 async fn reads_are_ordered_and_can_be_of_earlier_revisions(s: &dyn Store, p: &str) {
@@ -194,13 +187,13 @@ async fn watch_delivers_past_and_new_changes_in_order(s: &dyn Store, p: &str) {
         revision,
         lease: None,
     };
-    let batch = soon(watch.next()).await.unwrap();
+    let batch = within("a change", watch.next()).await.unwrap();
     let expected = Batch {
         revision: first,
         events: vec![Event::Put(entry(&a, "1", first))],
     };
     assert_eq!(batch, expected);
-    let batch = soon(watch.next()).await.unwrap();
+    let batch = within("a change", watch.next()).await.unwrap();
     assert_eq!(batch.revision, second);
     assert_eq!(batch.events.len(), 2, "one revision is one batch");
     assert!(batch.events.contains(&Event::Put(entry(&b, "1", second))));
@@ -209,12 +202,15 @@ async fn watch_delivers_past_and_new_changes_in_order(s: &dyn Store, p: &str) {
     let outside = format!("{}~", p.trim_end_matches('/'));
     s.commit(txn(&[], &[put(&outside, "1")])).await.unwrap();
     let third = s.commit(txn(&[], &[put(&a, "2")])).await.unwrap();
-    assert_eq!(soon(watch.next()).await.unwrap().revision, third);
+    assert_eq!(
+        within("a change", watch.next()).await.unwrap().revision,
+        third
+    );
 
     let mut later = s.watch(p, third + 2);
     s.commit(txn(&[], &[put(&a, "3")])).await.unwrap();
     let due = s.commit(txn(&[], &[put(&a, "4")])).await.unwrap();
-    let result = soon(later.next()).await.unwrap();
+    let result = within("a change", later.next()).await.unwrap();
     assert_eq!(result.revision, due, "a watch from the future waits for it");
 }
 
@@ -239,7 +235,7 @@ async fn keys_are_deleted_with_their_lease(s: &dyn Store, p: &str) {
     s.commit(txn(&[], &[put(&b, "kept")])).await.unwrap();
     let mut watch = s.watch(p, made + 2);
     s.revoke(41).await.unwrap();
-    let batch = soon(watch.next()).await.unwrap();
+    let batch = within("a change", watch.next()).await.unwrap();
     assert_eq!(batch.events.len(), 2, "its keys go at one revision");
     assert_eq!(keys(&s.read(p, None).await.unwrap()), [&b]);
     assert_eq!(s.keep_alive(41).await, ended);
@@ -259,7 +255,7 @@ async fn lease_without_renewal_expires(s: &dyn Store, p: &str) {
     let mut watch = s.watch(p, made + 1);
     let gone = {
         let mut keep = tokio::time::interval(Duration::from_millis(300));
-        soon(async {
+        within("the lease expires", async {
             loop {
                 tokio::select! {
                     batch = watch.next() => break batch.unwrap(),
@@ -294,7 +290,10 @@ async fn compaction_deletes_history_only(s: &dyn Store, p: &str) {
     s.compact(now).await.expect("again");
     assert_eq!(s.read(p, None).await.unwrap(), before);
     let mut watch = s.watch(p, now);
-    assert_eq!(soon(watch.next()).await.unwrap().revision, now);
+    assert_eq!(
+        within("a change", watch.next()).await.unwrap().revision,
+        now
+    );
 }
 
 /// Runs all cases one after another, each below its own prefix.
@@ -342,7 +341,10 @@ async fn etcd_watch_continues_after_an_outage_and_reports_compaction() {
         let store = server.store().await;
         let first = store.commit(txn(&[], &[put("/w/a", "1")])).await.unwrap();
         let mut watch = store.watch("/w/", first);
-        assert_eq!(soon(watch.next()).await.unwrap().revision, first);
+        assert_eq!(
+            within("a change", watch.next()).await.unwrap().revision,
+            first
+        );
         server.kill();
         let result = store.commit(txn(&[], &[put("/w/a", "2")])).await;
         assert!(matches!(result, Err(Error::Unavailable(_))), "{result:?}");
@@ -355,14 +357,17 @@ async fn etcd_watch_continues_after_an_outage_and_reports_compaction() {
         server.run();
         server.answers().await;
         let second = store.commit(txn(&[], &[put("/w/a", "3")])).await.unwrap();
-        assert_eq!(soon(watch.next()).await.unwrap().revision, second);
+        assert_eq!(
+            within("a change", watch.next()).await.unwrap().revision,
+            second
+        );
 
         let mut raw = etcd_client::Client::connect([server.endpoint()], None)
             .await
             .unwrap();
         raw.compact(second as i64, None).await.unwrap();
         let mut late = store.watch("/w/", first);
-        let result = soon(late.next()).await;
+        let result = within("a change", late.next()).await;
         assert_eq!(result, Err(Error::Compacted { oldest: second }));
         let result = store.read("/w/", Some(first)).await;
         assert!(matches!(result, Err(Error::Compacted { .. })), "{result:?}");
@@ -374,10 +379,10 @@ async fn hanging_etcd_is_unavailable_after_the_timeout() {
     let server = test_etcd::Server::start(&test_etcd::programs()[0]).await;
     let store = server.store().await;
     server.stop();
-    let result = soon(store.commit(txn(&[], &[put("/h", "1")]))).await;
+    let result = within("a commit", store.commit(txn(&[], &[put("/h", "1")]))).await;
     server.signal("CONT");
     assert!(matches!(result, Err(Error::Unavailable(_))), "{result:?}");
-    soon(server.answers()).await;
+    within("etcd answers", server.answers()).await;
 }
 
 #[tokio::test]
@@ -426,13 +431,16 @@ async fn calls_succeed_while_one_member_of_three_is_dead() {
         members[0].kill();
         let store = over(&members.iter().collect::<Vec<_>>()).await;
         // The other members may have to elect a leader first.
-        soon(members[1].answers()).await;
+        within("a leader", members[1].answers()).await;
         for n in 1..=50 {
             let key = format!("/dead/{n}");
             store.grant(n, Duration::from_secs(60)).await.unwrap();
             let made = store.commit(txn(&[], &[leased(&key, n)])).await.unwrap();
             let mut watch = store.watch(&key, made);
-            assert_eq!(soon(watch.next()).await.unwrap().revision, made);
+            assert_eq!(
+                within("a change", watch.next()).await.unwrap().revision,
+                made
+            );
             store.keep_alive(n).await.unwrap();
             store.revoke(n).await.unwrap();
         }
@@ -449,7 +457,10 @@ async fn calls_and_watches_leave_a_member_without_leader() {
         let store = over(&[&pair[0], &beside]).await;
         let first = store.commit(txn(&[], &[put("/cut/a", "1")])).await.unwrap();
         let mut watch = store.watch("/cut/", first);
-        assert_eq!(soon(watch.next()).await.unwrap().revision, first);
+        assert_eq!(
+            within("a change", watch.next()).await.unwrap().revision,
+            first
+        );
         pair[1].kill();
         let writing = async {
             let mut every = tokio::time::interval(Duration::from_millis(100));
@@ -459,7 +470,7 @@ async fn calls_and_watches_leave_a_member_without_leader() {
                 let _ = store.commit(txn(&[], &[put("/cut/a", "2")])).await;
             }
         };
-        let batch = soon(async {
+        let batch = within("a change", async {
             tokio::select! {
                 never = writing => never,
                 batch = watch.next() => batch.unwrap(),
@@ -497,7 +508,10 @@ async fn slow_watch_receives_megabytes_at_once() {
     }
     let mut watch = store.watch("/w/", first);
     for n in 0..100 {
-        assert_eq!(soon(watch.next()).await.unwrap().revision, first + n);
+        assert_eq!(
+            within("a change", watch.next()).await.unwrap().revision,
+            first + n
+        );
     }
     assert_eq!(store.read("/w/", None).await.unwrap().entries.len(), 100);
 }

@@ -10,8 +10,6 @@
 
 mod audio;
 mod backfill;
-#[cfg(test)]
-mod conformance;
 mod directives;
 mod entry;
 mod group;

@@ -3,8 +3,6 @@
 //! Two edges that receive the same groups make segments with the same positions, so either can be played in place
 //! of the other.
 
-#[cfg(test)]
-mod conformance;
 mod cutter;
 mod format;
 mod segment;

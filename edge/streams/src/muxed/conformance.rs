@@ -8,17 +8,17 @@ use longspan_media::{
     opus,
 };
 use longspan_proto::{ids::Generation, time::Time};
+use longspan_tests::irregular::{
+    origin::{Sent, publish},
+    playback::{Output, Playback},
+    source::{Source, sources},
+};
 use longspan_transcode::{Converter, Groups};
 
 use super::{
     format::{Format, Frame},
     muxing::Muxing,
     ring::Limits,
-};
-use crate::irregular::{
-    origin::{Sent, publish},
-    playback::{Output, Playback},
-    source::{Source, sources},
 };
 
 #[test]

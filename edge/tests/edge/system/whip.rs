@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::process::{Child, Command};
 
 use crate::{
-    backbone::{Backbone, PATIENCE},
+    backbone::Backbone,
     client::{Answer, get_once_there, get_until, packets, post, token},
     stream_keys::KEY,
     webrtc::OFFER,
@@ -126,7 +126,7 @@ async fn whip_keeps_its_publisher_while_no_controller_accepts_its_claim() {
     let _publisher = publish(&edge, &token("ms-li", json!({})));
     get_once_there(&edge, "/hls/math/teacher/index.m3u8").await;
     edge.controller.fail();
-    eventually("a second attempt", PATIENCE, async || {
+    eventually("a second attempt", async || {
         edge.controller.failed_claims() >= 2
     })
     .await;

@@ -2,19 +2,19 @@
 
 use std::time::{Duration, Instant};
 
-use longspan_tests::{asserts_punctuality, eventually};
+use longspan_tests::{asserts_punctuality, eventually_within, http};
 
 use crate::{
     clients::{chromium::Page, pages::dashboard},
     kit::{
         backbone::Backbone,
         flv::{Viewer, assert_intact},
-        http, media,
+        media,
     },
 };
 
 /// Tracks return 10 s after the link is seen to have healed, and later if it seemed to before.
-const PATIENCE: Duration = Duration::from_secs(240);
+const HEALING_DEADLINE: Duration = Duration::from_secs(240);
 
 /// Waits until the relay gets the lesson's audio and video over these nets.
 async fn until_on(admin: &str, wanted: [&str; 2]) {
@@ -29,7 +29,12 @@ async fn until_on(admin: &str, wanted: [&str; 2]) {
         };
         ([net("/audio@")?, net("/video@")?] == wanted).then_some(())
     };
-    eventually(&format!("audio and video on {wanted:?}"), PATIENCE, is_so).await;
+    eventually_within(
+        HEALING_DEADLINE,
+        &format!("audio and video on {wanted:?}"),
+        is_so,
+    )
+    .await;
     println!(
         "audio and video on {wanted:?} after {:.1?}",
         began.elapsed()
@@ -46,16 +51,12 @@ async fn audio_then_video_take_the_line_and_return() {
         "leased",
     ]);
     let [abroad, china] = ["hk", "cn-shanghai"].map(|it| backbone.region(it));
-    let run = |command: &str| {
-        let (code, text, errors) = backbone.run(&command.split(' ').collect::<Vec<_>>());
-        assert_eq!(code, 0, "{command}: {errors}");
-        text
-    };
+    let run = |command: &str| backbone.run_line(command);
     run("tariff set internet --price 0.15");
     run("tariff set leased --price 0.96 --force");
     let _publisher = media::publish(&format!("{}/live/math/teacher", abroad.rtmp), None);
     let url = format!("{}/live/math/teacher.flv", china.http);
-    let viewer = eventually("a viewer", PATIENCE, async || Viewer::open(&url).await.ok()).await;
+    let viewer = Viewer::once_live(&url).await;
     let (received, relay) = (viewer.record(), &china.relay_admin);
     until_on(relay, ["internet", "internet"]).await;
 
@@ -79,7 +80,7 @@ async fn audio_then_video_take_the_line_and_return() {
         let leased = month["nets"][1]["spent"].as_f64()?;
         (leased > 0.0 && month["premium_only"].as_f64() > month["spent"].as_f64()).then_some(leased)
     };
-    let spent = eventually("spending", PATIENCE, spent).await;
+    let spent = eventually_within(HEALING_DEADLINE, "spending", spent).await;
     run("tariff set leased --price 0.1");
     until_on(relay, ["leased", "leased"]).await;
     run(&format!("tariff set leased --budget {}", spent / 2.0));
@@ -90,8 +91,8 @@ async fn audio_then_video_take_the_line_and_return() {
     shows_the_budget(&mut page).await;
 
     let count = received.pictures().len();
-    eventually("more video", PATIENCE, async || {
-        (received.pictures().len() > count + 30).then_some(())
+    eventually_within(HEALING_DEADLINE, "more video", async || {
+        received.pictures().len() > count + 30
     })
     .await;
     assert_intact(&received.pictures(), 40);

@@ -1,23 +1,15 @@
 //! The operators' dashboard in a real browser.
 
-use std::time::Duration;
-
 use longspan_tests::eventually;
 use serde_json::Value;
 
 use crate::{clients::chromium::Page, kit::backbone::Backbone};
 
-/// For anything the page does by itself, in a debug build on a busy machine.
-const BOUND: Duration = Duration::from_secs(120);
-
 const ARGS: [&str; 3] = ["--no-sample", "--regions", "cn-shanghai,hk,sg"];
 
 /// Waits until an expression is true in the page.
 pub async fn until(page: &mut Page, what: &str, expression: &str) {
-    eventually(what, BOUND, async || {
-        (page.eval(expression).await == true).then_some(())
-    })
-    .await;
+    eventually(what, async || page.eval(expression).await == true).await;
 }
 
 pub async fn click(page: &mut Page, selector: &str) {
@@ -50,8 +42,7 @@ async fn it_shows_a_link_that_is_cut_until_it_is_repaired() {
     assert_eq!(page.eval("location.hash").await, "", "the token is hidden");
 
     let lab = |verb: &str| {
-        let (code, _, errors) = backbone.run(&["lab", "link", verb, "hk", "sg"]);
-        assert_eq!(code, 0, "{errors}");
+        backbone.run_ok(&["lab", "link", verb, "hk", "sg"]);
     };
     lab("cut");
     let drawn = "!!document.querySelector('#map .link.bad')";
@@ -68,9 +59,9 @@ async fn it_shows_a_link_that_is_cut_until_it_is_repaired() {
     // Addresses of a room or an edge were those of the lesson's page.
     let old = format!("{url}#token={token}&edge=sg-edge-1");
     let mut lesson = Page::open(&old).await;
-    eventually("the lesson's page is opened", BOUND, async || {
+    eventually("the lesson's page is opened", async || {
         let lesson = lesson.address().await;
-        lesson.starts_with(&format!("{url}lesson#")).then_some(())
+        lesson.starts_with(&format!("{url}lesson#"))
     })
     .await;
     lab("restore");

@@ -1,14 +1,9 @@
 //! The page in a real browser.
 
-use std::time::Duration;
-
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::signal};
 use serde_json::Value;
 
-use crate::{
-    clients::chromium::Page,
-    kit::{backbone::Backbone, process::signal},
-};
+use crate::{clients::chromium::Page, kit::backbone::Backbone};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_plays_the_sample_lesson_and_draws_its_path() {
@@ -16,15 +11,11 @@ async fn it_plays_the_sample_lesson_and_draws_its_path() {
     let mut page = open(&backbone, "sg").await;
     plays_on(&mut page).await;
     path_is(&mut page, "cn-beijing cn-shanghai hk sg").await;
-    let delay = eventually(
-        "the end-to-end delay is shown",
-        Duration::from_secs(30),
-        async || {
-            page.eval("Number(document.getElementById('delay')?.dataset.ms ?? NaN)")
-                .await
-                .as_f64()
-        },
-    )
+    let delay = eventually("the end-to-end delay is shown", async || {
+        page.eval("Number(document.getElementById('delay')?.dataset.ms ?? NaN)")
+            .await
+            .as_f64()
+    })
     .await;
     assert!(
         delay > 0.0,
@@ -44,11 +35,10 @@ async fn it_shows_the_path_move_while_the_picture_goes_on() {
 
     // Worse, not broken: the media moves without a pause.
     let lab = |verb: &[&str]| {
-        let (code, _, errors) = backbone.run(&[&["lab", "link"], verb].concat());
-        assert_eq!(code, 0, "{errors}");
+        backbone.run_ok(&[&["lab", "link"], verb].concat());
     };
     lab(&["degrade", "cn-shanghai", "hk", "--extra", "400ms"]);
-    let lines = eventually("what was left is drawn as left", BOUND, async || {
+    let lines = eventually("what was left is drawn as left", async || {
         let drawn = page.eval(DRAWN).await;
         let lines: Vec<String> = serde_json::from_value(drawn).ok()?;
         let left = lines.iter().any(|it| it == "left cn-shanghai>hk");
@@ -68,13 +58,13 @@ async fn it_shows_the_path_move_while_the_picture_goes_on() {
     shoot(&mut page, "moved").await;
     plays_on(&mut page).await;
     lab(&["cut", "cn-shanghai", "hk"]);
-    eventually("the link is drawn as down", BOUND, async || {
+    eventually("the link is drawn as down", async || {
         let drawn = page.eval(DRAWN).await;
         let mut lines = drawn.as_array()?.iter();
         lines.any(|it| it == "down cn-shanghai>hk").then_some(())
     })
     .await;
-    eventually("what was left has faded", BOUND, async || {
+    eventually("what was left has faded", async || {
         let drawn = page.eval(DRAWN).await;
         let left = |it: &Value| it.as_str().is_some_and(|it| it.starts_with("left "));
         (!drawn.as_array()?.iter().any(left)).then_some(())
@@ -127,10 +117,6 @@ async fn it_goes_on_at_another_edge_and_comes_back() {
     shoot(&mut page, "back").await;
 }
 
-/// For anything the page does by itself, in a debug build on a busy machine. There half a second without a
-/// picture may take it to another edge, and it comes back only after a while.
-const BOUND: Duration = Duration::from_secs(120);
-
 /// The lines on what moved, the newest first.
 const LOG: &str =
     "[...document.getElementById('log').children].map((it) => it.textContent).join('\\n')";
@@ -157,7 +143,7 @@ async fn open(backbone: &Backbone, region: &str) -> Page {
 async fn plays_on(page: &mut Page) {
     const TIME: &str = "document.querySelector('video.front')?.currentTime";
     let (mut last, mut played) = (None, 0.0);
-    eventually("two seconds of pictures", BOUND, async || {
+    eventually("two seconds of pictures", async || {
         let now = page.eval(TIME).await.as_f64()?;
         let step = now - last.replace(now).unwrap_or(now);
         // Another element has another clock.
@@ -174,16 +160,13 @@ async fn plays_on(page: &mut Page) {
 async fn path_is(page: &mut Page, regions: &str) {
     let path = "document.getElementById('path')?.dataset.regions ?? ''";
     let what = format!("the path {regions} stands in the page");
-    eventually(&what, BOUND, async || {
-        (page.eval(path).await == regions).then_some(())
-    })
-    .await;
+    eventually(&what, async || page.eval(path).await == regions).await;
 }
 
 /// The path that is drawn is that of the edge in use, whichever it is.
 async fn path_ends_here(page: &mut Page) {
     const END: &str = "document.getElementById('path')?.dataset.regions.split(' ').at(-1)";
-    eventually("the path ends at the edge in use", BOUND, async || {
+    eventually("the path ends at the edge in use", async || {
         let end = page.eval(END).await;
         let edge = page.eval(FROM).await;
         (edge == format!("{}-edge-1", end.as_str()?)).then_some(())
@@ -193,27 +176,23 @@ async fn path_ends_here(page: &mut Page) {
 
 async fn from_is(page: &mut Page, wanted: impl Fn(&str) -> bool) {
     let mut before = String::new();
-    eventually(
-        "the page watches from the edge it should",
-        BOUND,
-        async || {
-            let now = page.eval(FROM).await.as_str()?.to_owned();
-            if now != before {
-                println!("the page watches from {now:?}"); // read where the test fails
-                before.clone_from(&now);
-            }
-            (!now.is_empty() && wanted(&now)).then_some(())
-        },
-    )
+    eventually("the page watches from the edge it should", async || {
+        let now = page.eval(FROM).await.as_str()?.to_owned();
+        if now != before {
+            println!("the page watches from {now:?}"); // read where the test fails
+            before.clone_from(&now);
+        }
+        (!now.is_empty() && wanted(&now)).then_some(())
+    })
     .await;
 }
 
 /// A message written in the page comes back to it through the room.
 async fn says(page: &mut Page, text: &str) {
     let member = "document.getElementById('compose')?.dataset.member ?? ''";
-    eventually("the room's messages are connected", BOUND, async || {
+    eventually("the room's messages are connected", async || {
         let member = page.eval(member).await;
-        member.as_str().is_some_and(|m| !m.is_empty()).then_some(())
+        member.as_str().is_some_and(|m| !m.is_empty())
     })
     .await;
     let say = format!(
@@ -221,7 +200,7 @@ async fn says(page: &mut Page, text: &str) {
     );
     page.eval(&say).await;
     let messages = "document.getElementById('messages').textContent";
-    eventually("the message is shown", BOUND, async || {
+    eventually("the message is shown", async || {
         let shown = page.eval(messages).await;
         shown.as_str()?.contains(text).then_some(())
     })

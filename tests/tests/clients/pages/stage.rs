@@ -1,9 +1,6 @@
 //! A lesson without an encoder: the teacher begins in the browser, and a student is called on stage.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
 use longspan_tests::eventually;
 
@@ -11,9 +8,6 @@ use crate::{
     clients::chromium::{Browser, Page},
     kit::backbone::Backbone,
 };
-
-/// For anything the pages do by themselves, in a debug build on a busy machine.
-const BOUND: Duration = Duration::from_secs(120);
 
 /// So many pictures in one element span a key frame: a player that fails and begins again does not get there.
 const STEADY: u64 = 15;
@@ -108,9 +102,8 @@ async fn a_teachers_picture_goes_on_when_her_edge_is_killed() {
     go_on_stage(&mut teacher).await;
     plays(&mut student).await;
 
-    let (code, _, errors) = backbone.run(&["lab", "node", "kill", "cn-shanghai-edge-1"]);
-    assert_eq!(code, 0, "{errors}");
-    eventually("she publishes at another edge", BOUND, async || {
+    backbone.run_line("lab node kill cn-shanghai-edge-1");
+    eventually("she publishes at another edge", async || {
         let room = backbone.room("hk", "math").await;
         let origin = room["streams"][0]["origin"].as_str()?.to_owned();
         (origin != "cn-shanghai-edge-1").then_some(())
@@ -168,13 +161,9 @@ async fn plays(page: &mut Page) {
 
 async fn is(page: &mut Page, what: &str, expression: &str) {
     const SHOWN: &str = "JSON.stringify([location.href, document.body.innerText, window.pictures, document.querySelector('#log').textContent])";
-    let deadline = Instant::now() + BOUND;
-    let mut tick = tokio::time::interval(Duration::from_millis(100));
-    while page.eval(expression).await != true {
-        if Instant::now() >= deadline {
-            let shown = page.eval(SHOWN).await;
-            panic!("not within {BOUND:?}: {what}; the page shows {shown}");
-        }
-        tick.tick().await;
-    }
+    eventually(what, async || match page.eval(expression).await == true {
+        true => Ok(()),
+        false => Err(page.eval(SHOWN).await),
+    })
+    .await;
 }

@@ -7,7 +7,7 @@ use super::dashboard::{address, click, until};
 use crate::{
     clients::chromium::Page,
     kit::backbone::Backbone,
-    system::tenants::{Api, BOUND, School, Socket, claims},
+    system::tenants::{Api, School, Socket, claims},
 };
 
 const NAME: &str = "<b id=injected>王芳</b>";
@@ -45,7 +45,7 @@ async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
     let _student = Socket::join(&edge, "math", &token).await.unwrap();
     let recording = school.api.post("/rooms/math/recordings/start", json!({}));
     let recording = recording.await["id"].as_str().expect("an ID").to_owned();
-    eventually("the class has its participant", BOUND, async || {
+    eventually("the class has its participant", async || {
         let attendance = school.api.get("/rooms/math/attendance").await;
         let classes = school.api.get("/classes").await;
         attendance["participants"][0].is_object() && classes["classes"][0].is_object()
@@ -101,7 +101,7 @@ async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
     filter(&mut page, "room", "math").await;
     click(&mut page, "#tab-recordings").await;
     shows(&mut page, "recordings", &recording).await;
-    eventually("the room's usage", BOUND, async || {
+    eventually("the room's usage", async || {
         school.api.get("/usage?by=room").await["rows"][0]["room"] == "math"
     })
     .await;
@@ -117,7 +117,7 @@ async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
     click(&mut page, "#tab-classes").await;
     shows(&mut page, "classes", "This list is unavailable").await;
     postgres.restart().await;
-    eventually("the database is back", BOUND, async || {
+    eventually("the database is back", async || {
         admin.get("/database").await["state"] == "connected"
     })
     .await;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use longspan_tests::eventually;
+use longspan_tests::eventually_within;
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep_until},
@@ -169,7 +169,7 @@ async fn connect(
     material: &Arc<Material>,
     scene: &Arc<Mutex<Scene>>,
 ) -> JoinHandle<String> {
-    let accepted = eventually("a publisher is accepted", BOUND, async || {
+    let accepted = eventually_within(RECONNECT_DEADLINE, "a publisher is accepted", async || {
         let accepted = Publisher::connect(url).await;
         accepted.inspect_err(|error| println!("{error}")).ok()
     });
@@ -189,7 +189,7 @@ async fn connect(
 }
 
 /// How long an edge may refuse a publisher, after its last connection broke off.
-const BOUND: Duration = Duration::from_secs(20);
+const RECONNECT_DEADLINE: Duration = Duration::from_secs(20);
 
 struct Sending {
     publisher: Publisher,

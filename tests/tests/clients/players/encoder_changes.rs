@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use longspan_tests::eventually;
+use longspan_tests::eventually_within;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
 use crate::{clients::chromium::Browser, kit::backbone::Backbone};
 
 /// How long a player may take to go on after a step, of which HLS is some seconds behind.
-const BOUND: Duration = Duration::from_secs(40);
+const RECOVERY_DEADLINE: Duration = Duration::from_secs(40);
 
 /// How long an encoder that is told to reconnect waits (OBS's default).
 const RECONNECT: Duration = Duration::from_secs(2);
@@ -107,11 +107,15 @@ impl Class {
     ) -> Class {
         let url = format!("{}/live/{room}/teacher", backbone.region("cn-beijing").rtmp);
         let encoder = Encoder::start(url, material.clone(), scene).await;
-        eventually("the stream is known at the far edge", BOUND, async || {
-            let told = backbone.room("sg", room).await;
-            let streams = told["streams"].as_array()?;
-            (!streams.is_empty()).then_some(())
-        })
+        eventually_within(
+            RECOVERY_DEADLINE,
+            "the stream is known at the far edge",
+            async || {
+                let told = backbone.room("sg", room).await;
+                let streams = told["streams"].as_array()?;
+                (!streams.is_empty()).then_some(())
+            },
+        )
         .await;
         let http = backbone.region("sg").http;
         let browser = Browser::start().await;
@@ -169,7 +173,7 @@ impl Watching {
         };
         let (mut time, mut pictures, mut sound) = (0.0, 0, 0);
         let mut last: Option<Sample> = None;
-        let deadline = Instant::now() + BOUND;
+        let deadline = Instant::now() + RECOVERY_DEADLINE;
         let mut tick = tokio::time::interval(PACE);
         while Instant::now() < deadline {
             tick.tick().await;
@@ -200,7 +204,7 @@ impl Watching {
         }
         let last = last.unwrap_or_default();
         Err(format!(
-            "not within {BOUND:?}: it played {time:.1} s, {pictures} frames, {sound} of audio of mark {}; \
+            "not within {RECOVERY_DEADLINE:?}: it played {time:.1} s, {pictures} frames, {sound} of audio of mark {}; \
              at last {:.1} s, mark {:?}; it said {:?}",
             scene.mark, last.time, last.mark, last.said
         ))

@@ -1,7 +1,5 @@
 //! hls.js plays low-latency HLS.
 
-use std::time::Duration;
-
 use longspan_tests::eventually;
 use tokio::{
     io::copy_bidirectional,
@@ -16,8 +14,6 @@ use crate::{
     kit::backbone::Backbone,
     system::low_latency_hls::{Playlist, publish},
 };
-
-const BOUND: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hls_js_plays_parts_and_goes_on_at_another_edge() {
@@ -37,7 +33,7 @@ async fn hls_js_plays_parts_and_goes_on_at_another_edge() {
     let Player::Browser { page, .. } = &mut player else {
         unreachable!("opened in a browser");
     };
-    let told = eventually("hls.js loads parts", BOUND, async || {
+    let told = eventually("hls.js loads parts", async || {
         Some(page.eval(LOADED).await).filter(|told| told["parts"].as_u64() > Some(5))
     })
     .await;
@@ -103,7 +99,7 @@ const LOADED: &str = "({
 /// Waits until the player has played this many more seconds.
 async fn plays(player: &mut Player, seconds: f64) {
     let mut from = None;
-    eventually("the player continues", BOUND, async || {
+    eventually("the player continues", async || {
         let sample = player.sample().await.expect("it plays")?;
         let from = *from.get_or_insert(sample.time);
         (sample.time >= from + seconds).then_some(())

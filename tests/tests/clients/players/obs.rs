@@ -7,10 +7,9 @@ use std::{
     process::{Command, Stdio},
 };
 
+use longspan_tests::process::Process;
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::kit::process::Process;
 
 /// The name of its profile, its scene collection and its scene.
 const NAME: &str = "Lesson";

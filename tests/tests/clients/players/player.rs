@@ -13,6 +13,7 @@ use axum::{
     http::{StatusCode, header},
     routing::get,
 };
+use longspan_tests::process::Process;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{
@@ -22,10 +23,7 @@ use tokio::{
 };
 
 use super::encoder::SHADE;
-use crate::{
-    clients::chromium::{Browser, Page},
-    kit::process::Process,
-};
+use crate::clients::chromium::{Browser, Page};
 
 /// What a player has done so far. Counters may begin anew.
 #[derive(Debug, Clone, Default)]

@@ -1,18 +1,12 @@
 //! The programs that schools publish with, as Debian 12 has them: OBS 29 and GStreamer 1.22.
 //! (ffmpeg is in all the other cases.)
 
-use std::{
-    process::{Command, Stdio},
-    time::Duration,
-};
+use std::process::{Command, Stdio};
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, process::Process, within};
 
 use super::obs::Obs;
-use crate::kit::{backbone::Backbone, flv::Viewer, http, media, process::Process};
-
-/// How long a program may take until its first picture is at the far edge.
-const BOUND: Duration = Duration::from_secs(60);
+use crate::kit::{backbone::Backbone, flv::Viewer, media};
 
 /// Pictures, and pieces of sound, that are decoded of each stream.
 const FRAMES: u32 = 90;
@@ -44,23 +38,13 @@ fn number(script: &[u8], name: &str) -> Option<f64> {
 
 /// Whether a stream is whole at an edge: described, both codecs, and it decodes without complaint.
 async fn plays(what: &str, url: &str, said: impl Fn() -> String) {
-    let opened = tokio::time::timeout(BOUND, async {
-        loop {
-            if let Ok(viewer) = Viewer::open(url).await {
-                return viewer;
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    });
-    let Ok(mut viewer) = opened.await else {
-        panic!(
-            "{what} is not at the far edge within {BOUND:?}; it said: {}",
-            said()
-        );
-    };
+    let mut viewer = eventually(&format!("{what} is at the far edge"), async || {
+        Viewer::open(url).await.map_err(|_| said())
+    })
+    .await;
     let (mut metadata, mut video, mut audio) = (None, Vec::new(), Vec::new());
     while video.len() < 2 || audio.len() < 2 {
-        let tag = viewer.next(BOUND).await.expect("tags go on");
+        let tag = viewer.next().await.expect("tags go on");
         match tag.kind {
             18 => metadata = Some(tag.body),
             9 => video.push(tag),
@@ -88,9 +72,8 @@ async fn plays(what: &str, url: &str, said: impl Fn() -> String) {
 
     let url = url.to_owned();
     let decoded = tokio::task::spawn_blocking(move || media::decode(&url, FRAMES));
-    let (pictures, sounds, complaints) = tokio::time::timeout(BOUND, decoded)
+    let (pictures, sounds, complaints) = within(&format!("{what} is decoded"), decoded)
         .await
-        .unwrap_or_else(|_| panic!("{what}: not decoded within {BOUND:?}"))
         .expect("it does not panic");
     assert_eq!(complaints, "", "{what}");
     assert!(pictures >= FRAMES as usize, "{what}: {pictures} pictures");
@@ -124,7 +107,7 @@ async fn obs_is_seen_at_the_far_edge() {
     plays("OBS", &far, || obs.said()).await;
     assert!(obs.process.is_running(), "{}", obs.said());
     drop(obs);
-    eventually("the stream ends with OBS", BOUND, async || {
+    eventually("the stream ends with OBS", async || {
         let room = backbone.room("sg", "class").await;
         room["streams"].as_array()?.is_empty().then_some(())
     })
@@ -135,11 +118,9 @@ async fn obs_is_seen_at_the_far_edge() {
 async fn obs_logs_why_an_edge_refuses_it() {
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
     let edge = backbone.region("hk");
-    let (code, out, errors) =
-        backbone.run(&["node", "drain", &edge.edge, "--reason", "disks", "--detach"]);
-    assert_eq!(code, 0, "{out}{errors}");
+    backbone.run_ok(&["node", "drain", &edge.edge, "--reason", "disks", "--detach"]);
     let playlist = format!("{}/hls/class/teacher/index.m3u8", edge.http);
-    eventually("the edge takes nobody new", BOUND, async || {
+    eventually("the edge takes nobody new", async || {
         let answer = http::get(&playlist).await.ok()?;
         (answer.status == 307).then_some(())
     })
@@ -150,5 +131,5 @@ async fn obs_logs_why_an_edge_refuses_it() {
         backbone.region("sg").rtmp
     );
     let said = async || obs.said().contains(&why).then_some(());
-    eventually("OBS logs the reason", BOUND, said).await;
+    eventually("OBS logs the reason", said).await;
 }

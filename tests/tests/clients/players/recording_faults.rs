@@ -6,16 +6,16 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, process::Process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 use crate::{
     clients::{chromium::Browser, webrtc::browser},
-    kit::{backbone::Backbone, http, member::Member, process::Process},
+    kit::{backbone::Backbone, member::Member},
     system::recording::{
-        BOUND, assert_same, configure,
+        assert_same, configure,
         faults::write,
         get, has_problem, hashes, hashing, items, lesson, link, manifest, newest, parse_hashes,
         publish, run, running,
@@ -141,18 +141,18 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         );
         assert_eq!(sent["connections"], 1);
         at(10).await;
-        eventually("the lesson is over", BOUND, async || !teacher.is_running()).await;
+        eventually("the lesson is over", async || !teacher.is_running()).await;
         is_over.set(true);
     };
     let (acknowledged, ()) = tokio::join!(write(member, || is_over.get()), faults);
     for (_, viewer, _) in &mut witnesses {
         viewer.signal("INT");
-        viewer.wait(BOUND);
+        viewer.wait();
     }
     // Recorders wait only briefly after the end, and on a busy machine they are further behind than the viewers.
     let seen_until_ms = UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
     let live = link(&backbone.region("sg").http, "math").await;
-    eventually("what the viewers saw is stored", BOUND, async || {
+    eventually("what the viewers saw is stored", async || {
         let answer = http::get(&format!("{live}manifest.json")).await.ok()?;
         let manifest = Some(answer).filter(|it| it.status == 200)?.json();
         let has_passed = |stream: &&Value| {
@@ -185,7 +185,7 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
         "after the end: first segment in {replayed:?}, ready in {:?}",
         ended.elapsed()
     );
-    let manifest = eventually("a complete manifest", BOUND, async || {
+    let manifest = eventually("a complete manifest", async || {
         Some(manifest(&link).await)
             .filter(|it| it["is_complete"] == true && it["gaps"] == json!([]))
     })
@@ -263,5 +263,5 @@ async fn every_frame_and_message_is_recorded_once_although_recorders_and_the_sto
     let objects = s3.bucket().join("a/b/default/math").join(id);
     assert!(objects.exists());
     run(&backbone, &format!("recording rm {id}"));
-    eventually("its objects are gone", BOUND, async || !objects.exists()).await;
+    eventually("its objects are gone", async || !objects.exists()).await;
 }

@@ -5,17 +5,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::player::{Pages, Player};
 use crate::{
     clients::chromium::Browser,
-    kit::{backbone::Backbone, http},
+    kit::backbone::Backbone,
     system::recording::{
-        BOUND, assert_same, get, hashes, items, lesson, lifecycle::webhook, link, manifest,
-        publish, run, text,
+        assert_same, get, hashes, items, lesson, lifecycle::webhook, link, manifest, publish, run,
+        text,
     },
 };
 
@@ -45,11 +45,11 @@ async fn a_lesson_of_two_publishers_plays_everywhere_as_one_until_it_expires() {
     for (seed, (edge, size)) in (1..).zip(edges.iter().zip(["320x180", "160x120"])) {
         let file = lesson(folder.path().join(format!("{seed}.flv")), 6, size, seed);
         let mut teacher = publish(&file, &format!("{}/live/math/teacher", edge.rtmp), 1);
-        eventually("users are told", BOUND, async || {
+        eventually("users are told", async || {
             backbone.room("sg", "math").await["recording"].is_string()
         })
         .await;
-        assert!(teacher.wait(BOUND).success());
+        assert!(teacher.wait().success());
         (published.iter_mut().zip(hashes(&file))).for_each(|(all, more)| all.extend(more));
     }
     let link = link(&edges[1].http, "math").await;
@@ -60,7 +60,7 @@ async fn a_lesson_of_two_publishers_plays_everywhere_as_one_until_it_expires() {
     );
     let id = text(&run(&backbone, "recording stop math")["id"]).to_owned();
     let root = backbone.data().join("recordings/default/math").join(&id);
-    eventually("it is ready", BOUND, async || events.lock().len() == 2).await;
+    eventually("it is ready", async || events.lock().len() == 2).await;
     let told = Vec::from_iter(
         events
             .lock()
@@ -75,7 +75,7 @@ async fn a_lesson_of_two_publishers_plays_everywhere_as_one_until_it_expires() {
         ]
     );
     assert_eq!(backbone.room("sg", "math").await["recording"], Value::Null);
-    let manifest = eventually("a complete manifest", BOUND, async || {
+    let manifest = eventually("a complete manifest", async || {
         Some(manifest(&link).await).filter(|it| it["is_complete"] == true)
     })
     .await;
@@ -97,7 +97,6 @@ async fn a_lesson_of_two_publishers_plays_everywhere_as_one_until_it_expires() {
     for (name, mut player) in [("hls.js", hls_js), ("mpv", Player::mpv(hls.clone()))] {
         eventually(
             &format!("{name} plays into the second publisher"),
-            BOUND,
             async || {
                 let sample = player.sample().await.unwrap()?;
                 assert!(!sample.said.contains("fatal"), "{name}: {sample:?}");
@@ -146,13 +145,13 @@ async fn a_lesson_of_two_publishers_plays_everywhere_as_one_until_it_expires() {
         .unwrap();
     let answer = http::get(&format!("{other}streams/teacher/{damaged}")).await;
     assert_eq!(answer.unwrap().json()["error"], "segment_damaged");
-    eventually("it is verified", BOUND, async || events.lock().len() == 3).await;
+    eventually("it is verified", async || events.lock().len() == 3).await;
     let event = events.lock()[2].clone();
     assert_eq!(
         json!([event["type"], event["data"]["gaps"]]),
         json!(["recording.updated", 2])
     );
-    eventually("all edges know", BOUND, async || {
+    eventually("all edges know", async || {
         items(&self::manifest(&link).await["gaps"]).len() == 2
     })
     .await;
@@ -167,7 +166,7 @@ async fn a_lesson_of_two_publishers_plays_everywhere_as_one_until_it_expires() {
         403
     );
     run(&backbone, "recording policy --keep 1s");
-    eventually("it is deleted", BOUND, async || {
+    eventually("it is deleted", async || {
         let is_refused = http::get(&hls).await.unwrap().status == 403;
         is_refused && !root.exists() && run(&backbone, "recording ls")["recordings"] == json!([])
     })

@@ -1,6 +1,6 @@
 //! Browsers publish by WHIP and watch by WHEP, beside everybody else.
 
-use std::{process::Command, time::Duration};
+use std::process::Command;
 
 use futures_util::future::join_all;
 use longspan_tests::eventually;
@@ -13,9 +13,6 @@ use crate::{
         webrtc::encode,
     },
 };
-
-/// For a picture in a debug build on a busy machine.
-const BOUND: Duration = Duration::from_secs(60);
 
 /// What ffmpeg says of silence, in dB.
 const SILENCE: f64 = -91.0;
@@ -64,7 +61,7 @@ pub const HEARD: &str = r#"(async () => {
 /// A page of an edge, from which scripts may use the camera and every edge.
 pub async fn page(browser: &std::sync::Arc<Browser>, edge: &str) -> Page {
     let mut page = Page::open_in(browser, &format!("{edge}/edges"), [640, 480]).await;
-    eventually("the page is open", BOUND, async || {
+    eventually("the page is open", async || {
         page.eval("location.protocol === 'http:' && !!navigator.mediaDevices")
             .await
             .as_bool()
@@ -85,7 +82,7 @@ pub async fn watch(page: &mut Page, url: &str) -> Value {
 }
 
 pub async fn sees_and_hears(page: &mut Page, what: &str) {
-    eventually(what, BOUND, async || {
+    eventually(what, async || {
         let heard = page.eval(HEARD).await;
         let pictures = heard["pictures"].as_u64()?;
         (pictures > 5 && heard["samples"].as_u64()? > 48_000).then_some(())
@@ -115,7 +112,7 @@ async fn a_browser_publishes_to_every_kind_of_player() {
         .eval("fetch(session, { method: 'DELETE' }).then((it) => it.status)")
         .await;
     assert_eq!(ended, 200);
-    eventually("the stream has ended", BOUND, async || {
+    eventually("the stream has ended", async || {
         let room = backbone.room("sg", "math").await;
         room["streams"].as_array()?.is_empty().then_some(())
     })
@@ -132,7 +129,7 @@ pub async fn every_player_hears(edge: &Region, stream: &str) {
     ];
     join_all(urls.iter().map(async |url| {
         // The first player of AAC has silence until the conversion has caught up. The microphone beeps.
-        eventually(&format!("sound at {url}"), BOUND, async || {
+        eventually(&format!("sound at {url}"), async || {
             let url = url.clone();
             let volume = tokio::task::spawn_blocking(move || loudness(&url));
             let volume = volume.await.expect("ffmpeg ran")?;
@@ -169,7 +166,7 @@ async fn a_browser_watches_an_encoder_or_is_told_why_not() {
     sees_and_hears(&mut student, "an encoder's picture and sound").await;
 
     let url = format!("{}/whep/math/film", singapore.http);
-    let told = eventually("the stream with B-frames", BOUND, async || {
+    let told = eventually("the stream with B-frames", async || {
         let answer = watch(&mut student, &url).await;
         (answer["status"] == 406).then(|| answer["text"].to_string())
     })

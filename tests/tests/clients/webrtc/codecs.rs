@@ -1,16 +1,12 @@
 //! An encoder sends HEVC: players that take it play, and the others are told why not.
 
-use std::time::Duration;
-
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::Process};
 
 use super::browser;
 use crate::{
     clients::chromium::Browser,
-    kit::{backbone::Backbone, media::new_ffmpeg, process::Process},
+    kit::{backbone::Backbone, media::new_ffmpeg},
 };
-
-const BOUND: Duration = Duration::from_secs(60);
 
 fn publish(url: &str) -> Process {
     let mut command = new_ffmpeg();
@@ -35,12 +31,11 @@ async fn hevc_reaches_those_who_play_it() {
         format!("{}/hls/math/anna/index.m3u8", singapore.http),
         format!("{}/live/math/anna", singapore.rtmp),
     ] {
-        eventually(&format!("HEVC at {url}"), BOUND, async || {
+        eventually(&format!("HEVC at {url}"), async || {
             let url = url.clone();
             let decoded = tokio::task::spawn_blocking(move || decoded(&url));
             let decoded = decoded.await.expect("ffmpeg ran");
-            let plays = decoded.contains("Video: hevc") && decoded.contains("Audio: aac");
-            plays.then_some(())
+            decoded.contains("Video: hevc") && decoded.contains("Audio: aac")
         })
         .await;
     }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_tests::eventually;
+use longspan_tests::eventually_within;
 use serde_json::Value;
 
 use super::{
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A busy machine encodes the larger size late, and each trial of it that fails makes the next one wait longer.
-const BOUND: Duration = Duration::from_secs(150);
+const SWITCH_DEADLINE: Duration = Duration::from_secs(150);
 
 /// Publishes a picture in two sizes. The browser's test camera needs so few bits that every link carries both.
 const PUBLISH: &str = r#"
@@ -61,9 +61,11 @@ const WIDTH: &str = r#"(async () => {
 })()"#;
 
 async fn sees_width(page: &mut Page, width: u64) {
-    eventually(&format!("a picture of {width} pixels"), BOUND, async || {
-        (page.eval(WIDTH).await == width).then_some(())
-    })
+    eventually_within(
+        SWITCH_DEADLINE,
+        &format!("a picture of {width} pixels"),
+        async || page.eval(WIDTH).await == width,
+    )
     .await;
 }
 
@@ -91,7 +93,7 @@ impl Lesson {
         assert_eq!(answer["status"], 201, "{answer}");
         sees_and_hears(&mut viewer, "a picture and a sound").await;
         sees_width(&mut viewer, 640).await;
-        eventually("the smaller size is a track", BOUND, async || {
+        eventually_within(SWITCH_DEADLINE, "the smaller size is a track", async || {
             let room = backbone.room("sg", "math").await;
             (!room["streams"][0]["renditions"].as_array()?.is_empty()).then_some(())
         })
@@ -106,8 +108,7 @@ impl Lesson {
     }
 
     fn change_link(&self, change: &[&str]) {
-        let (code, _, errors) = self.backbone.run(&[&["lab", "link"], change].concat());
-        assert_eq!(code, 0, "{errors}");
+        self.backbone.run_ok(&[&["lab", "link"], change].concat());
     }
 }
 
@@ -122,10 +123,10 @@ async fn a_viewer_on_a_slow_link_gets_a_smaller_picture() {
     // The fewer pictures a busy machine encodes, the slower a link still carries the larger size.
     let slowed = Instant::now();
     let mut bits_per_s = 400_000;
-    eventually("the smaller picture", BOUND, async || {
+    eventually_within(SWITCH_DEADLINE, "the smaller picture", async || {
         link.set_bits_per_s(bits_per_s);
         bits_per_s = (bits_per_s - 1_000).max(120_000);
-        (far.eval(WIDTH).await == 320 && near.eval(WIDTH).await == 640).then_some(())
+        far.eval(WIDTH).await == 320 && near.eval(WIDTH).await == 640
     })
     .await;
     eprintln!("the smaller picture came after {:.1?}", slowed.elapsed());

@@ -2,15 +2,14 @@
 
 use std::collections::HashSet;
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, within};
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
 use super::browser;
 use crate::{
     clients::chromium::Browser,
-    kit::{backbone::Backbone, flv::Viewer, http, media, rtmp::Publisher, webrtc},
-    system::tenants::{Api, BOUND, School, Socket, claims},
+    kit::{backbone::Backbone, flv::Viewer, media, rtmp::Publisher, webrtc},
+    system::tenants::{Api, School, Socket, claims},
 };
 
 const ARGS: [&str; 3] = ["--no-sample", "--regions", "hk,sg"];
@@ -21,7 +20,7 @@ async fn until_constant(viewer: &mut Viewer, kind: u8, expected: bool) {
     let waiting = async {
         let mut bodies = Vec::new();
         loop {
-            let tag = viewer.next(BOUND).await.expect("the stream continues");
+            let tag = viewer.next().await.expect("the stream continues");
             bodies.extend((tag.kind == kind && !tag.config).then_some(tag.body));
             let distinct = bodies
                 .iter()
@@ -34,16 +33,16 @@ async fn until_constant(viewer: &mut Viewer, kind: u8, expected: bool) {
             }
         }
     };
-    timeout(BOUND, waiting)
-        .await
-        .unwrap_or_else(|_| panic!("tags of kind {kind}, constant: {expected}"));
+    within(
+        &format!("tags of kind {kind}, constant: {expected}"),
+        waiting,
+    )
+    .await;
 }
 
 async fn until_closed(viewer: &mut Viewer) {
-    let closed = async { while viewer.next(2 * BOUND).await.is_some() {} };
-    timeout(BOUND, closed)
-        .await
-        .expect("the viewer is disconnected");
+    let closed = async { while viewer.next().await.is_some() {} };
+    within("the viewer is disconnected", closed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,17 +62,16 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
     let flv = |edge: &str, stream: &str, token: &str| {
         format!("{edge}/live/math/{stream}.flv?token={token}")
     };
-    let watch =
-        async |url: String| eventually(&url, BOUND, async || Viewer::open(&url).await.ok()).await;
+    let watch = async |url: String| Viewer::once_live(&url).await;
     let moderate = async |verb: &str, body: Value| {
-        eventually("all edges confirm", BOUND, async || {
+        eventually("all edges confirm", async || {
             let reply = teacher
                 .post(
                     &format!("/rooms/math/participants/anna/{verb}"),
                     body.clone(),
                 )
                 .await;
-            (reply["unreached"] == json!([])).then_some(())
+            reply["unreached"] == json!([])
         })
         .await
     };
@@ -145,7 +143,7 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
     assert_eq!(browser::publish(&mut pages[1], &whip).await["status"], 201);
     browser::sees_and_hears(&mut pages[0], "the lesson").await;
     let hls = format!("{}/hls/math/teacher/index.m3u8?token={anna}", far.http);
-    eventually("she uses every protocol", BOUND, async || {
+    eventually("she uses every protocol", async || {
         http::get(&hls).await.ok()?;
         let all = teacher.get("/rooms/math/participants").await;
         (all["participants"][0]["protocols"] == json!(["flv", "hls", "rtmp", "whep", "whip", "ws"]))
@@ -156,10 +154,10 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
     moderate("remove", json!({"reason": "spam"})).await;
     assert_eq!(socket.next(&[]).await, Err("removed".into()));
     until_closed(&mut by_flv).await;
-    on_stage.wait(BOUND);
+    on_stage.wait();
     for page in &mut pages {
-        eventually("the WebRTC session is closed", BOUND, async || {
-            (page.eval("fetch(session).then((it) => it.status)").await == 404).then_some(())
+        eventually("the WebRTC session is closed", async || {
+            page.eval("fetch(session).then((it) => it.status)").await == 404
         })
         .await;
     }
@@ -197,7 +195,7 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
     teacher
         .post("/rooms/math/streams/teacher/stop", json!({}))
         .await;
-    lesson.wait(BOUND);
+    lesson.wait();
     let again = Publisher::connect(&format!("{}/live/math/teacher?token={token}", near.rtmp)).await;
     assert!(again.err().unwrap().contains("stopped"));
     let ben = school.student("math", "ben");
@@ -208,7 +206,7 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
     let backbone = backbone.start_again(&ARGS);
     let edge = backbone.region("sg").http;
     let until = async |token: &str, slug: &str| {
-        eventually(slug, BOUND, async || {
+        eventually(slug, async || {
             let answer = http::get_as(&format!("{edge}/rooms/math"), Some(token))
                 .await
                 .ok()?

@@ -1,7 +1,5 @@
 //! A browser's stream is restreamed.
 
-use std::time::Duration;
-
 use longspan_tests::eventually;
 
 use super::browser;
@@ -10,8 +8,6 @@ use crate::{
     kit::backbone::Backbone,
     system::restream::{SECRET, add, servers::Nginx},
 };
-
-const BOUND: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_browsers_stream_arrives_with_aac() {
@@ -22,7 +18,7 @@ async fn a_browsers_stream_arrives_with_aac() {
     let mut teacher = browser::page(&Browser::start().await, &edge).await;
     let answer = browser::publish(&mut teacher, &format!("{edge}/whip/math/anna")).await;
     assert_eq!(answer["status"], 201, "{answer}");
-    eventually("four seconds of video", BOUND, async || {
+    eventually("four seconds of video", async || {
         nginx
             .tags(SECRET, 0)
             .iter()

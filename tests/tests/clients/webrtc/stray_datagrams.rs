@@ -1,6 +1,6 @@
 //! Datagrams of no session arrive while a browser watches.
 
-use std::{net::UdpSocket, time::Duration};
+use std::net::UdpSocket;
 
 use longspan_tests::eventually;
 
@@ -11,11 +11,8 @@ use crate::{
         backbone::Backbone,
         webrtc::{encode, rejected},
     },
-    system::webrtc_limits::{client, offer},
+    system::webrtc_limits::offer,
 };
-
-/// For what takes 15 s.
-const BOUND: Duration = Duration::from_secs(90);
 
 const DATAGRAMS: u32 = 300_000;
 
@@ -30,11 +27,8 @@ async fn datagrams_of_no_session_disturb_no_viewer() {
     assert_eq!(answer["status"], 201, "{answer}");
     sees_and_hears(&mut student, "video before the datagrams").await;
 
-    let answer = offer(&client(), &edge).await;
-    let address = answer
-        .body
-        .lines()
-        .find(|it| it.starts_with("a=candidate:"));
+    let answer = offer(&edge).await.text().into_owned();
+    let address = answer.lines().find(|it| it.starts_with("a=candidate:"));
     let mut fields = address.expect("a candidate").split(' ').skip(4);
     let mut field = || fields.next().expect("an address and a port");
     let address = format!("{}:{}", field(), field());
@@ -47,13 +41,13 @@ async fn datagrams_of_no_session_disturb_no_viewer() {
         }
     });
     sending.await.expect("all are sent");
-    eventually("they are counted", BOUND, async || {
-        (rejected(&edge, "webrtc_unknown_sender").await > 0).then_some(())
+    eventually("they are counted", async || {
+        rejected(&edge, "webrtc_unknown_sender").await > 0
     })
     .await;
 
     let pictures = student.eval(HEARD).await["pictures"].as_u64().unwrap_or(0);
-    eventually("more frames", BOUND, async || {
+    eventually("more frames", async || {
         let seen = student.eval(HEARD).await["pictures"].as_u64()?;
         let is_connected = student.eval("pc.connectionState").await == "connected";
         (is_connected && seen > pictures + 30).then_some(())

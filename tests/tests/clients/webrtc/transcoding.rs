@@ -1,13 +1,13 @@
 //! Browsers and other viewers share transcoded renditions.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http};
 
 use super::browser;
 use crate::{
     clients::chromium::Browser,
-    kit::{flv::Tag, http, media},
+    kit::{flv::Tag, media},
     system::{
         recording::{items, run, text},
         transcoding::{
@@ -16,8 +16,6 @@ use crate::{
         },
     },
 };
-
-const BOUND: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rendition_is_transcoded_once_for_all_regions_while_somebody_watches() {
@@ -43,7 +41,7 @@ async fn a_rendition_is_transcoded_once_for_all_regions_while_somebody_watches()
         String::from_utf8_lossy(&master).contains("RESOLUTION=320x180"),
         "{master:?}"
     );
-    eventually("no transcoder", BOUND, async || {
+    eventually("no transcoder", async || {
         transcoders(&backbone, "hk").is_empty()
     })
     .await;
@@ -74,11 +72,11 @@ async fn a_rendition_is_transcoded_once_for_all_regions_while_somebody_watches()
     assert_eq!((decoded.0, &*decoded.2), (20, ""));
     assert_unbroken(&far);
     drop((near, far));
-    eventually("the transcoder ends", BOUND, async || {
+    eventually("the transcoder ends", async || {
         transcoders(&backbone, "hk").is_empty()
     })
     .await;
-    eventually("its time is counted", BOUND, async || {
+    eventually("its time is counted", async || {
         items(&run(&backbone, "usage")["rows"])
             .iter()
             .any(|row| row["transcoded_minutes"].as_f64() > Some(0.05))

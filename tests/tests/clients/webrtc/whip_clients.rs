@@ -1,9 +1,9 @@
 //! Programs that publish by WHIP: ffmpeg 8, GStreamer and aiortc. (Chromium is in [`super::webrtc`].)
 
-use std::{process::Command, time::Duration};
+use std::process::Command;
 
 use futures_util::future::join_all;
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::Process};
 
 use super::browser::{every_player_hears, page, sees_and_hears, watch};
 use crate::{
@@ -12,12 +12,9 @@ use crate::{
         backbone::Backbone,
         flv::Viewer,
         media::{new_ffmpeg, program},
-        process::Process,
         webrtc::rejected,
     },
 };
-
-const BOUND: Duration = Duration::from_secs(60);
 
 /// Longer than ICE waits for a consent check (15 s) and the edge for an absent client (20 s) together.
 const BEYOND_TIMEOUTS_MS: u32 = 40_000;
@@ -59,8 +56,8 @@ async fn gstreamer_with_an_rsa_certificate_is_refused_and_counted() {
     let edge = backbone.region("sg");
     let url = format!("{}/whip/math/anna", edge.http);
     let _publisher = gstreamer(&url, &rcgen::PKCS_RSA_SHA256);
-    eventually("the handshake fails", BOUND, async || {
-        (rejected(&edge, "webrtc_handshake").await == 1).then_some(())
+    eventually("the handshake fails", async || {
+        rejected(&edge, "webrtc_handshake").await == 1
     })
     .await;
 }
@@ -83,9 +80,9 @@ async fn every_client_reaches_every_kind_of_player_and_outlasts_all_timeouts() {
     ];
     let played = join_all(publishers.each_ref().map(async |(stream, _)| {
         let url = format!("{}/live/math/{stream}.flv", singapore.http);
-        let mut viewer = eventually(stream, BOUND, async || Viewer::open(&url).await.ok()).await;
+        let mut viewer = Viewer::once_live(&url).await;
         loop {
-            let frame = viewer.next_video(BOUND).await;
+            let frame = viewer.next_video().await;
             let frame = frame.unwrap_or_else(|| panic!("{stream} was disconnected"));
             if frame.timestamp >= BEYOND_TIMEOUTS_MS {
                 break;
@@ -117,7 +114,7 @@ async fn every_client_reaches_every_kind_of_player_and_outlasts_all_timeouts() {
         assert!(publisher.is_running(), "{stream} continues");
         publisher.signal("INT");
     }
-    eventually("the streams end with their publishers", BOUND, async || {
+    eventually("the streams end with their publishers", async || {
         let room = backbone.room("sg", "math").await;
         room["streams"].as_array()?.is_empty().then_some(())
     })

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use longspan_tests::{TIMEOUT, http};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::{
-    kit::{backbone::Backbone, http},
+    kit::backbone::Backbone,
     promises::{
         fields,
         list::{List, Names},
@@ -15,9 +16,6 @@ use crate::{
         routes::{self, Real},
     },
 };
-
-/// Until everything that is listed was seen. Measurements, for example, come after a few seconds.
-const BOUND: Duration = Duration::from_secs(60);
 
 /// What operators do, so that there is something to read. Each gets a reason.
 const CHANGES: [&str; 10] = [
@@ -65,7 +63,9 @@ async fn a_running_backbone_has_every_listed_route_metric_field_and_message() {
     let backbone = Backbone::start(&["--regions", "hk,sg,jp-tokyo"]);
     let edge = backbone.region("sg").http;
     // A viewer, until this is dropped.
-    let viewer = http::open(&format!("{edge}/live/lesson/teacher.flv"), None).await;
+    let viewer = http::Request::new("GET", &format!("{edge}/live/lesson/teacher.flv"))
+        .open()
+        .await;
     let viewer = viewer.expect("pictures");
     let talk = Talk::all(&edge, "lesson").await;
 
@@ -189,7 +189,7 @@ fn config(backbone: &Backbone) -> String {
 /// Does it until it says so, or for long enough.
 async fn until(mut is_done: impl AsyncFnMut() -> bool) {
     let start = Instant::now();
-    while !is_done().await && start.elapsed() < BOUND {
+    while !is_done().await && start.elapsed() < TIMEOUT {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
@@ -197,8 +197,7 @@ async fn until(mut is_done: impl AsyncFnMut() -> bool) {
 /// The fields of a command's JSON, which is given back.
 fn read(backbone: &Backbone, command: &str, into: &mut Names) -> Value {
     let words: Vec<&str> = command.split(' ').collect();
-    let (code, out, errors) = backbone.run(&[&words[..], &["-o", "json"]].concat());
-    assert_eq!(code, 0, "{command}: {errors}");
+    let out = backbone.run_ok(&[&words[..], &["-o", "json"]].concat());
     let answer = serde_json::from_str(&out);
     let mut answer: Value = answer.unwrap_or_else(|e| panic!("{command}: {e}: {out}"));
     if let (true, Some(records)) = (command.starts_with("audit"), answer.as_array_mut()) {

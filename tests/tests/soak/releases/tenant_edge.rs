@@ -9,7 +9,7 @@ use longspan_relay::{
     node::{Config, Fixed},
     tls::Identity,
 };
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{eventually, free_address, process::Process};
 use rcgen::{CertificateParams, KeyPair};
 use tonic::{
     Code, Status,
@@ -17,9 +17,9 @@ use tonic::{
 };
 
 use crate::{
-    kit::{process::Process, releases},
+    kit::releases,
     relay::world::{Running, config, id, info},
-    system::join::{BOUND, Controller, Machine},
+    system::join::{Controller, Machine},
 };
 
 fn role_command(program: &Path, role: &str, dir: &Path) -> Command {
@@ -95,7 +95,7 @@ async fn the_oldest_release_refuses_the_certificate_of_a_tenants_edge() {
         .envs(relay.env.clone())
         .stderr(fs::File::create(&log).unwrap());
     let _relay = Process::spawn("the old relay", &mut command);
-    eventually("the old relay has joined", BOUND, async || {
+    eventually("the old relay has joined", async || {
         let node = controller.run(&["node", "show", "sg-relay-1"]);
         node.is_ok_and(|it| it["lacks"].to_string().contains("tenant_edges"))
     })
@@ -121,21 +121,17 @@ async fn the_oldest_release_refuses_the_certificate_of_a_tenants_edge() {
         ..config("edge-school", identity)
     })
     .await;
-    eventually(
-        "the relay and the controller refuse it",
-        BOUND,
-        async || {
-            let warnings = node.handle.warnings().concat();
-            warnings.contains("does not support")
-                && fs::read_to_string(&log).unwrap().contains("edge-school")
-        },
-    )
+    eventually("the relay and the controller refuse it", async || {
+        let warnings = node.handle.warnings().concat();
+        warnings.contains("does not support")
+            && fs::read_to_string(&log).unwrap().contains("edge-school")
+    })
     .await;
     assert!(node.handle.attached().is_empty());
     node.stop().await;
 
     controller.process.signal("TERM");
-    controller.process.wait(BOUND);
+    controller.process.wait();
     let dir = controller.data.path().join("controller");
     // That release does not know this key.
     let settings = fs::read_to_string(dir.join("config.toml")).unwrap();
@@ -159,10 +155,7 @@ async fn the_oldest_release_refuses_the_certificate_of_a_tenants_edge() {
         ("LONGSPAN_LOG_LEVEL", "error".to_owned()),
     ]);
     let _controller = Process::spawn("the old controller", &mut command);
-    eventually("it leads", BOUND, async || {
-        controller.run(&["node", "ls"]).is_ok()
-    })
-    .await;
+    eventually("it leads", async || controller.run(&["node", "ls"]).is_ok()).await;
     let channel = channel(&controller, files).await.unwrap();
     let mut client = NodesClient::new(channel.clone());
     let (edge, key) = ("edge-school".to_owned(), String::new());

@@ -6,12 +6,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{eventually, free_address, http, process::Process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{BOUND, Controller, Machine};
-use crate::kit::{command::longspan, http, process::Process};
+use super::{Controller, Machine};
+use crate::kit::command::longspan;
 
 const DOMAIN: &str = "edge.longspan.test";
 
@@ -55,7 +55,7 @@ impl Pebble {
         command.current_dir(self.dir.path()).stdout(Stdio::null());
         command.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
         let process = Process::spawn("Pebble", &mut command);
-        eventually("Pebble listens", BOUND, async || {
+        eventually("Pebble listens", async || {
             TcpStream::connect(&self.dns).ok()?;
             TcpStream::connect(self.api).ok()?;
             let url = format!("https://{}/roots/0", self.management);
@@ -79,7 +79,7 @@ impl Pebble {
         let address = format!("{DOMAIN}:{port}:127.0.0.1");
         let url = format!("https://{DOMAIN}:{port}/");
         let get = async || self.curl(&["--cacert", "root.pem", "--resolve", &address, &url]);
-        eventually("the certificate is trusted", BOUND, get).await;
+        eventually("the certificate is trusted", get).await;
     }
 }
 
@@ -113,7 +113,7 @@ async fn an_edge_gets_renews_and_keeps_its_certificate() {
     // The edge starts while the CA is down.
     let running = edge.start();
     let ready = format!("http://{}/readyz", edge.env[1].1);
-    eventually("it is ready, with a warning", BOUND, async || {
+    eventually("it is ready, with a warning", async || {
         let body = http::get(&ready).await.ok()?.body;
         let body = String::from_utf8_lossy(&body);
         (body.starts_with("ready") && body.contains(&format!("{expected}: "))).then_some(())
@@ -131,7 +131,7 @@ async fn an_edge_gets_renews_and_keeps_its_certificate() {
     };
     let changed = async |before: &Value| {
         let new = async || Some(stored()).filter(|now| now["chain"] != *before);
-        eventually("another certificate is stored", BOUND, new).await
+        eventually("another certificate is stored", new).await
     };
     let first = changed(&json!("")).await;
     let second = changed(&first["chain"]).await;

@@ -2,7 +2,7 @@
 
 use longspan_tests::eventually;
 
-use super::{BOUND, Controller, Machine};
+use super::{Controller, Machine};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_ephemeral_edge_leaves_the_list_and_can_come_back() {
@@ -18,8 +18,8 @@ async fn an_ephemeral_edge_leaves_the_list_and_can_come_back() {
         edge.map(|edge| edge["up"] == true)
     };
     let gone = async || is_up().is_none().then_some(());
-    eventually("it has left the list", BOUND, gone).await;
+    eventually("it has left the list", gone).await;
     let _edge = edge.start();
     let back = async || (is_up() == Some(true)).then_some(());
-    eventually("it is back", BOUND, back).await;
+    eventually("it is back", back).await;
 }

@@ -9,12 +9,12 @@ use std::{
 };
 
 use axum::{Router, http::StatusCode, routing::get};
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{eventually, free_address, http, process::Process};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use super::{BOUND, Controller};
-use crate::kit::{command::longspan, http, process::Process};
+use super::Controller;
+use crate::kit::command::{json_or_errors, longspan};
 
 const CREATE: &str = "token create --role edge --region sg";
 
@@ -24,12 +24,7 @@ impl Controller {
         let mut command = longspan(&["-o", "json", "--data-dir"]);
         command.arg(dir).arg("--token-file");
         command.arg(self.data.path().join("controller/admin-token"));
-        let ran = command.args(line.split(' ')).output();
-        let ran = ran.expect("longspan runs");
-        match ran.status.success() {
-            true => Ok(serde_json::from_slice(&ran.stdout).expect("JSON")),
-            false => Err(String::from_utf8_lossy(&ran.stderr).into_owned()),
-        }
+        json_or_errors(command.args(line.split(' ')))
     }
 }
 
@@ -76,9 +71,9 @@ async fn a_second_controller_on_the_machine_starts_without_the_port() {
         ("LONGSPAN_LOG_LEVEL", "error".to_owned()),
     ]);
     let _second = Process::spawn("a controller", &mut command);
-    let ready = eventually("it is ready", BOUND, async || {
+    let ready = eventually("it is ready", async || {
         let answer = http::get(&format!("http://{admin}/readyz")).await.ok()?;
-        (answer.status == 200).then(|| String::from_utf8_lossy(&answer.body).into_owned())
+        (answer.status == 200).then(|| answer.text().into_owned())
     });
     let ready = ready.await;
     assert!(ready.contains("not served over HTTPS"), "{ready}");

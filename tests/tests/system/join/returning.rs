@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use longspan_tests::eventually;
+
 use super::*;
 
 /// Runs a process with the clock that `file` says, such as `+8d`.
@@ -26,11 +28,11 @@ fn set_clock(file: &Path, offset: &str) {
 /// Stops it so that libfaketime removes its shared memory.
 fn stop(process: &mut Process) {
     process.signal("TERM");
-    process.wait(BOUND);
+    process.wait();
 }
 
 async fn node(controller: &Controller, what: &str, matches: impl Fn(&Value) -> bool) -> Value {
-    eventually(what, BOUND, async || {
+    eventually(what, async || {
         controller.run(&["node", "show", "r"]).ok().filter(&matches)
     })
     .await
@@ -86,14 +88,10 @@ async fn a_wrong_clock_is_reported_and_its_correction_needs_no_restart() {
     set_clock("+8h");
     let mut controller = Controller::start_with(clock(&file)).await;
     set_clock("+0");
-    eventually(
-        "a machine with the right time can join",
-        BOUND,
-        async || {
-            let (machine, token) = (tempfile::tempdir().unwrap(), controller.token(&[]));
-            controller.join_in(machine.path(), &token, &[]).is_ok()
-        },
-    )
+    eventually("a machine with the right time can join", async || {
+        let (machine, token) = (tempfile::tempdir().unwrap(), controller.token(&[]));
+        controller.join_in(machine.path(), &token, &[]).is_ok()
+    })
     .await;
     let machine = Machine::new("relay").join(&controller, &[], &["--name", "r"]);
     let _relay = machine.start();
@@ -129,7 +127,7 @@ async fn another_machine_takes_the_name_of_a_lost_node_and_the_old_one_stays_out
     assert!(join("hk").unwrap_err().contains("already used"));
     join("sg").unwrap();
     let _running = old.start();
-    eventually("the old machine is refused", BOUND, async || {
+    eventually("the old machine is refused", async || {
         controller
             .run(&["audit", "ls"])
             .is_ok_and(|audit| audit.to_string().contains("node_refused"))

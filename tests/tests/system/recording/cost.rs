@@ -31,13 +31,13 @@ async fn a_class_takes_few_requests_and_no_download_and_its_viewers_share_theirs
     let mut teacher = publish(&file, &format!("{}/live/math/teacher", edge.rtmp), 1);
     let is_over = || began.elapsed().as_secs() >= seconds.into();
     write(member, is_over).await;
-    assert!(teacher.wait(BOUND).success());
+    assert!(teacher.wait().success());
     run(&backbone, "recording stop math");
     let ready = newest(&backbone, "math", "it is ready", |it| {
         it["state"] == "ready"
     })
     .await;
-    eventually("it is pruned", BOUND, async || {
+    eventually("it is pruned", async || {
         let working = backbone.api("/api/v1/recordings?in_progress=true").await;
         // The stop keeps the policy from starting another one, which is work too.
         let is_settled = |it: &Value| {

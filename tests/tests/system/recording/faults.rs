@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, process::Process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::interval;
@@ -51,7 +51,7 @@ async fn wrong_credentials_and_a_full_spool_are_reported_and_disturb_no_viewer()
     let (folder, s3) = (TempDir::new().unwrap(), S3::new().await);
     let backbone = Backbone::start(&["--no-sample", "--regions", "sg"]);
     configure(&backbone, "sg-edge-1", "spool_mb = 2").await;
-    let errors = eventually("an edge tests the bucket", BOUND, async || {
+    let errors = eventually("an edge tests the bucket", async || {
         let (code, _, errors) = s3.set_store(&backbone, s3.address, "not-the-secret", "");
         (code != 0).then_some(errors)
     })
@@ -73,11 +73,7 @@ async fn wrong_credentials_and_a_full_spool_are_reported_and_disturb_no_viewer()
     ]);
     let _teacher = Process::spawn("ffmpeg (publisher)", &mut command);
     let url = format!("{}/live/math/teacher.flv", edge.http);
-    let viewer = eventually("it is published", BOUND, async || {
-        Viewer::open(&url).await.ok()
-    })
-    .await
-    .record();
+    let viewer = Viewer::once_live(&url).await.record();
 
     let started = run(&backbone, "recording start math");
     assert_eq!(running(&started), ["sg-edge-1"]);
@@ -86,7 +82,7 @@ async fn wrong_credentials_and_a_full_spool_are_reported_and_disturb_no_viewer()
     }
     s3.configure(&backbone, SECRET);
     let link = link(&edge.http, "math").await;
-    eventually("the recording continues after a gap", BOUND, async || {
+    eventually("the recording continues after a gap", async || {
         let answer = http::get(&format!("{link}manifest.json")).await.unwrap();
         answer.json()["gaps"][0]["reason"] == "lost"
     })

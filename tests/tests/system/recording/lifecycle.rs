@@ -12,6 +12,14 @@ use super::*;
 
 /// Collects the events of recordings.
 pub async fn webhook(backbone: &Backbone) -> Arc<Mutex<Vec<Value>>> {
+    webhook_for(backbone, |event| event["data"]["recording"].is_string()).await
+}
+
+/// Registers a webhook that keeps the wanted events.
+pub async fn webhook_for(
+    backbone: &Backbone,
+    is_wanted: fn(&Value) -> bool,
+) -> Arc<Mutex<Vec<Value>>> {
     let (events, listener) = (
         Arc::new(Mutex::new(Vec::new())),
         TcpListener::bind("127.0.0.1:0").await.unwrap(),
@@ -23,8 +31,7 @@ pub async fn webhook(backbone: &Backbone) -> Arc<Mutex<Vec<Value>>> {
     let received = events.clone();
     let take = async move |body: String| {
         let event: Value = serde_json::from_str(&body).unwrap();
-        let is_of_recording = event["data"]["recording"].is_string();
-        received.lock().extend(is_of_recording.then_some(event));
+        received.lock().extend(Some(event).filter(is_wanted));
     };
     tokio::spawn(axum::serve(listener, Router::new().route("/", post(take))).into_future());
     events
@@ -51,7 +58,7 @@ async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_pol
     .await;
     // The next leader knows of the stop, too.
     run(&backbone, "lab node restart controller-1");
-    let started = eventually("another recording starts", BOUND, async || {
+    let started = eventually("another recording starts", async || {
         let (code, output, _) = backbone.run(&["recording", "start", "lesson", "-o", "json"]);
         (code == 0).then(|| serde_json::from_str::<Value>(&output).unwrap())
     })
@@ -108,7 +115,7 @@ async fn a_removed_tenants_store_is_removed() {
         );
     }
     run(&backbone, "tenant rm north --force");
-    eventually("only the common store is left", BOUND, async || {
+    eventually("only the common store is left", async || {
         let stores = run(&backbone, "recording store ls");
         items(&stores)
             .iter()

@@ -1,11 +1,15 @@
 //! A long lesson, published faster than real time. `LONGSPAN_TEST_HOURS` sets its length.
 
-use longspan_tests::eventually;
+use std::time::Duration;
+
+use longspan_tests::{
+    TIMEOUT, eventually, eventually_within,
+    process::{Process, resident},
+};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::*;
-use crate::kit::process::resident;
 
 /// A group of two seconds every 20 ms.
 const PACE: u32 = 100;
@@ -43,9 +47,9 @@ async fn a_long_recording_opens_and_seeks_and_its_recorder_keeps_none_of_it() {
         Vec::new(),
     );
     let pid = backbone.child(&edge.edge);
-    eventually(
+    eventually_within(
+        TIMEOUT + Duration::from_secs(seconds / 20),
         "the lesson is over",
-        BOUND + Duration::from_secs(seconds / 20),
         async || {
             memory.push(resident(pid));
             !teacher.is_running()
@@ -56,7 +60,7 @@ async fn a_long_recording_opens_and_seeks_and_its_recorder_keeps_none_of_it() {
     eprintln!("the edge's memory after each tenth: {tenths:?}");
     // The end would cut off the last frames, whose media time is ahead of the clock.
     let live = link(&edge.http, "math").await;
-    eventually("all of it is stored", BOUND, async || {
+    eventually("all of it is stored", async || {
         manifest(&live).await["streams"][0]["duration_ms"] == seconds * 1_000
     })
     .await;

@@ -11,22 +11,21 @@ pub mod s3;
 
 use std::{
     path::{Path, PathBuf},
-    process::{Command, Stdio},
-    time::Duration,
+    process::Command,
 };
 
-use longspan_tests::eventually;
+use longspan_tests::{
+    eventually, http,
+    process::{Process, stdout_of},
+};
 use serde_json::Value;
 
-use crate::kit::{backbone::Backbone, http, media, process::Process};
-
-pub const BOUND: Duration = Duration::from_secs(90);
+use crate::kit::{backbone::Backbone, media};
 
 /// Runs a command that must succeed, and returns its JSON.
 pub fn run(backbone: &Backbone, line: &str) -> Value {
     let args: Vec<_> = line.split(' ').chain(["-o", "json"]).collect();
-    let (code, output, errors) = backbone.run(&args);
-    assert_eq!(code, 0, "{line}: {errors}");
+    let output = backbone.run_ok(&args);
     serde_json::from_str(&output).unwrap_or_default()
 }
 
@@ -46,7 +45,7 @@ pub async fn newest(
     matches: impl Fn(&Value) -> bool,
 ) -> Value {
     let shown = std::cell::RefCell::new(Value::Null);
-    eventually(what, BOUND, async || {
+    eventually(what, async || {
         let all = backbone
             .api(&format!("/api/v1/recordings?room={room}"))
             .await;
@@ -76,7 +75,7 @@ pub fn has_problem(recording: &Value, part: &str) -> bool {
 
 /// The link to a room's newest recording, as a user at this edge gets it.
 pub async fn link(edge: &str, room: &str) -> String {
-    eventually("a link", BOUND, async || {
+    eventually("a link", async || {
         let listed = http::get(&format!("{edge}/recordings/{room}"))
             .await
             .ok()?
@@ -92,10 +91,7 @@ pub async fn link(edge: &str, room: &str) -> String {
 }
 
 pub async fn get(url: String) -> String {
-    let answer = http::get(&url).await.expect("the edge answers");
-    let body = String::from_utf8_lossy(&answer.body).into_owned();
-    assert_eq!(answer.status, 200, "{url}: {body}");
-    body
+    http::get_ok(&url).await.text().into()
 }
 
 pub async fn manifest(link: &str) -> Value {
@@ -118,7 +114,7 @@ pub async fn configure(backbone: &Backbone, edge: &str, setting: &str) {
         "{}/readyz",
         backbone.region(edge.trim_end_matches("-edge-1")).edge_admin
     );
-    eventually("it is ready again", BOUND, async || {
+    eventually("it is ready again", async || {
         http::get(&ready).await.is_ok_and(|it| it.status == 200)
     })
     .await;
@@ -175,13 +171,7 @@ pub fn parse_hashes(listing: &str) -> [Vec<String>; 2] {
 }
 
 pub fn hashes(input: impl AsRef<std::ffi::OsStr>) -> [Vec<String>; 2] {
-    let output = hashing(input)
-        .arg("-")
-        .stderr(Stdio::inherit())
-        .output()
-        .unwrap();
-    assert!(output.status.success());
-    parse_hashes(&String::from_utf8_lossy(&output.stdout))
+    parse_hashes(&stdout_of(hashing(input).arg("-")))
 }
 
 #[track_caller]

@@ -1,7 +1,7 @@
 //! Recorders, their disks, the store and the controller fail at random during a class, and listings never catch up.
 //! `LONGSPAN_TEST_SEEDS` sets the number of classes.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use longspan_tests::eventually;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -132,11 +132,11 @@ async fn the_gaps_are_what_is_missing_of_the_published_frames() {
             sleep_until(began + Duration::from_millis(at_ms)).await;
             faults.strike(random);
         }
-        assert!(teacher.wait(BOUND).success());
+        assert!(teacher.wait().success());
         if faults.down.contains(&CONTROLLER) {
             faults.toggle(CONTROLLER);
         }
-        eventually("the controller stops it", BOUND, async || {
+        eventually("the controller stops it", async || {
             backbone.run(&["recording", "stop", &room]).0 == 0
         })
         .await;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -29,7 +29,7 @@ async fn what_is_published_while_the_only_recorder_is_dead_is_a_gap_everywhere()
     });
     let _teacher = publish(&long, &format!("{}/live/math/teacher", edge.rtmp), 1);
     let link = link(&edge.http, "math").await;
-    eventually("something is stored", BOUND, async || {
+    eventually("something is stored", async || {
         !items(&manifest(&link).await["streams"]).is_empty()
     })
     .await;
@@ -39,12 +39,12 @@ async fn what_is_published_while_the_only_recorder_is_dead_is_a_gap_everywhere()
     );
 
     run(&backbone, "lab node kill sg-edge-1");
-    eventually("users are told", BOUND, async || {
+    eventually("users are told", async || {
         backbone.room("hk", "math").await["recording_interrupted"] == true
     })
     .await;
     let mut anna = publish(&short, &format!("{}/live/math/anna", edge.rtmp), 1);
-    assert!(anna.wait(BOUND).success());
+    assert!(anna.wait().success());
     run(&backbone, "recording stop math");
     let ready = newest(&backbone, "math", "it is ready", |it| {
         it["state"] == "ready"
@@ -54,7 +54,7 @@ async fn what_is_published_while_the_only_recorder_is_dead_is_a_gap_everywhere()
         ready["is_complete"] == false && has_problem(&ready, "the spool of sg-edge-1"),
         "{ready}"
     );
-    let manifest = eventually("the edge knows", BOUND, async || {
+    let manifest = eventually("the edge knows", async || {
         Some(manifest(&link).await).filter(|it| it["has_ended"] == true)
     })
     .await;
@@ -76,10 +76,7 @@ async fn what_is_published_while_the_only_recorder_is_dead_is_a_gap_everywhere()
         (items(&manifest["gaps"]).len(), &manifest["is_complete"]),
         (3, &json!(false))
     );
-    let event = eventually("the webhook has it", BOUND, async || {
-        events.lock().get(1).cloned()
-    })
-    .await;
+    let event = eventually("the webhook has it", async || events.lock().get(1).cloned()).await;
     let told = ["is_complete", "gaps", "missing_ms"].map(|key| &event["data"][key]);
     assert_eq!(
         told,
@@ -96,7 +93,7 @@ async fn record(backbone: &Backbone, room: &str, file: &Path) -> String {
         1,
     );
     newest(backbone, room, "it has begun", |_| true).await;
-    assert!(teacher.wait(BOUND).success());
+    assert!(teacher.wait().success());
     run(backbone, &format!("recording stop {room}"));
     let ready = newest(backbone, room, "it is ready", |it| {
         it["is_complete"] == true
@@ -201,7 +198,7 @@ async fn after_a_restore_a_running_recording_continues_and_a_scan_finds_the_othe
         run(&backbone, "lab node kill controller-1");
         fs::copy(from, to).unwrap();
         run(&backbone, "lab node restart controller-1");
-        eventually("the controller leads", BOUND, async || {
+        eventually("the controller leads", async || {
             backbone.run(&["recording", "ls"]).0 == 0
         })
         .await;
@@ -227,7 +224,7 @@ async fn after_a_restore_a_running_recording_continues_and_a_scan_finds_the_othe
     })
     .await;
     let link = link(&backbone.region("hk").http, "math").await;
-    eventually("something is stored", BOUND, async || {
+    eventually("something is stored", async || {
         !items(&manifest(&link).await["streams"]).is_empty()
     })
     .await;

@@ -10,7 +10,7 @@ use std::{
 use longspan_tests::{eventually, free_address};
 use tempfile::TempDir;
 
-use super::{BOUND, Backbone, Process, http, media};
+use super::{Backbone, Process, http, media};
 
 pub const SECRET: &str = "the-secret-of-the-bucket";
 
@@ -67,7 +67,7 @@ impl S3 {
             command.env("HOME", self.folder.path()),
         ));
         let url = format!("http://{}/minio/health/cluster", self.address);
-        eventually("MinIO is ready", BOUND, async || {
+        eventually("MinIO is ready", async || {
             http::get(&url).await.is_ok_and(|it| it.status == 200)
         })
         .await;

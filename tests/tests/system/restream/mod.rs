@@ -6,22 +6,18 @@ use std::{
     fs,
     path::Path,
     process::Command,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
-use axum::{Router, routing::post};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, process::Process};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 
 use self::servers::{MediaMtx, Nginx};
-use super::recording::{hashes, items, lesson, run, text};
-use crate::kit::{backbone::Backbone, flv, http, media, process::Process};
+use super::recording::{hashes, items, lesson, lifecycle::webhook_for, run, text};
+use crate::kit::{backbone::Backbone, flv, media};
 
-const BOUND: Duration = Duration::from_secs(90);
 /// Every stream key begins with it.
 pub const SECRET: &str = "s3cr3t";
 
@@ -47,7 +43,7 @@ async fn status(backbone: &Backbone, id: &str) -> Value {
 
 async fn live(backbone: &Backbone, id: &str) -> Value {
     let mut shown = Value::Null;
-    eventually(&format!("{id} is live"), BOUND, async || {
+    eventually(&format!("{id} is live"), async || {
         let status = status(backbone, id).await;
         if !status["error"].is_null()
             && std::mem::replace(&mut shown, status["error"].clone()) != shown
@@ -62,7 +58,7 @@ async fn live(backbone: &Backbone, id: &str) -> Value {
 /// Waits until a destination's error contains `part`.
 async fn fails(backbone: &Backbone, id: &str, part: &str) {
     let mut shown = Value::Null;
-    eventually(part, BOUND, async || {
+    eventually(part, async || {
         let error = status(backbone, id).await["error"].take();
         if std::mem::replace(&mut shown, error) != shown {
             eprintln!("{id}: {shown}");
@@ -113,7 +109,7 @@ async fn print_delay(edge: &str) {
     let (original, copy) = (open("anna").await, open("copy").await);
     // The first frames come from the caches.
     let since = Instant::now() + Duration::from_millis(500);
-    let mut delays = eventually("20 frames in both", BOUND, async || {
+    let mut delays = eventually("20 frames in both", async || {
         let (originals, copies) = (original.pictures(), copy.pictures());
         let delays = originals
             .iter()
@@ -134,25 +130,9 @@ async fn print_delay(edge: &str) {
     );
 }
 
-/// The events that a webhook receives.
-async fn webhook(backbone: &Backbone) -> Arc<Mutex<Vec<Value>>> {
-    let (events, listener) = (
-        Arc::new(Mutex::new(Vec::new())),
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-    );
-    run(
-        backbone,
-        &format!("webhook create http://{}/", listener.local_addr().unwrap()),
-    );
-    let shared = events.clone();
-    let take = async move |body: String| shared.lock().push(serde_json::from_str(&body).unwrap());
-    tokio::spawn(axum::serve(listener, Router::new().route("/", post(take))).into_future());
-    events
-}
-
 /// The type and reason of a destination's events, once it has ended.
 async fn history(events: &Mutex<Vec<Value>>, id: &str) -> Vec<String> {
-    eventually("restream.ended", BOUND, async || {
+    eventually("restream.ended", async || {
         let mut events = events.lock().clone();
         events.retain(|it| it["data"]["restream"] == id);
         events.dedup();
@@ -195,7 +175,7 @@ async fn a_push_has_the_same_frames_and_outlasts_publisher_controller_destinatio
     let (mut nginx, mut mediamtx) = (Nginx::new().await, MediaMtx::new().await);
     let trusted = [("SSL_CERT_FILE", &*mediamtx.certificate())];
     let backbone = Backbone::start_with(&["--no-sample", "--regions", "hk,sg"], &trusted);
-    let events = webhook(&backbone).await;
+    let events = webhook_for(&backbone, |_| true).await;
     let (key, ingest) = (
         format!("{SECRET}a"),
         format!("{}/live/math/anna", backbone.region("hk").rtmp),
@@ -228,19 +208,19 @@ async fn a_push_has_the_same_frames_and_outlasts_publisher_controller_destinatio
 
     // Neither another publisher with another resolution nor another leader interrupts the connections.
     drop(publisher);
-    eventually("the stream has ended", BOUND, async || {
+    eventually("the stream has ended", async || {
         items(&backbone.room("hk", "math").await["streams"]).is_empty()
     })
     .await;
     let _publisher = publish(&second, &ingest, 1);
     run(&backbone, "lab node restart controller-1");
-    eventually("the new leader has a status", BOUND, async || {
+    eventually("the new leader has a status", async || {
         let (_, listed, _) = backbone.run(&["restream", "ls", "-o", "json"]);
         serde_json::from_str::<Value>(&listed).is_ok_and(|it| it[0]["connections"] == 1)
     })
     .await;
     let published = hashes(&second);
-    eventually("the second publisher's frames", BOUND, async || {
+    eventually("the second publisher's frames", async || {
         hashes(nginx.snapshot(&key, 0))[0].contains(&published[0][25])
     })
     .await;
@@ -270,8 +250,8 @@ async fn a_push_has_the_same_frames_and_outlasts_publisher_controller_destinatio
     assert_eq!(both().await.map(|it| it["connections"] == 2), [true; 2]);
 
     let killed = Instant::now();
-    crate::kit::process::signal(backbone.child("sg-edge-1"), "KILL");
-    eventually("nginx-rtmp has video again", BOUND, async || {
+    longspan_tests::process::signal(backbone.child("sg-edge-1"), "KILL");
+    eventually("nginx-rtmp has video again", async || {
         nginx.frames(&key, 2) > 0
     })
     .await;
@@ -279,7 +259,7 @@ async fn a_push_has_the_same_frames_and_outlasts_publisher_controller_destinatio
         "nginx-rtmp has video {:.1?} after the edge was killed",
         killed.elapsed()
     );
-    eventually("MediaMTX has the stream again", BOUND, async || {
+    eventually("MediaMTX has the stream again", async || {
         mediamtx.publications(&key) == 3
     })
     .await;
@@ -312,7 +292,7 @@ async fn twenty_destinations_fail_each_on_its_own() {
     let file = lesson(directory.path().join("lesson.flv"), 8, "160x90", 3);
     let (nginx, mediamtx) = (Nginx::new().await, MediaMtx::new().await);
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
-    let events = webhook(&backbone).await;
+    let events = webhook_for(&backbone, |_| true).await;
     let _publisher = publish(
         &file,
         &format!("{}/live/math/anna", backbone.region("hk").rtmp),
@@ -403,12 +383,12 @@ async fn a_destination_that_stalls_loses_only_its_own_frames() {
 
     slow.process.as_ref().unwrap().signal("STOP");
     let sent = async |id| status(&backbone, id).await["sent_bytes"].as_u64().unwrap();
-    eventually("the other is far ahead", BOUND, async || {
+    eventually("the other is far ahead", async || {
         sent(&ids[0]).await > sent(&ids[1]).await + AHEAD
     })
     .await;
     slow.process.as_ref().unwrap().signal("CONT");
-    eventually("it has skipped or reconnected", BOUND, async || {
+    eventually("it has skipped or reconnected", async || {
         let status = live(&backbone, &ids[1]).await;
         status["skipped_frames"] != 0 || status["connections"] != 1
     })

@@ -10,11 +10,11 @@ use std::{
 use longspan_tests::{eventually, free_address};
 use tempfile::TempDir;
 
-use super::{BOUND, Process};
+use super::Process;
 use crate::kit::{flv, media};
 
 async fn listens(address: SocketAddr) {
-    eventually("the server listens", BOUND, async || {
+    eventually("the server listens", async || {
         TcpStream::connect(address).is_ok()
     })
     .await;

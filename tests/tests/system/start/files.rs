@@ -2,7 +2,8 @@
 
 use std::{fs, ops::Range, time::SystemTime};
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use longspan_tests::nodes::Ca;
+use rcgen::CertificateParams;
 use tempfile::TempDir;
 
 /// In seconds.
@@ -10,16 +11,13 @@ pub const DAY: i64 = 86_400;
 
 pub struct Files {
     folder: TempDir,
-    ca: CertifiedIssuer<'static, KeyPair>,
+    ca: Ca,
 }
 
 impl Files {
     pub fn new() -> Files {
         let folder = tempfile::tempdir().expect("a folder");
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
-        let ca = CertifiedIssuer::self_signed(params, key).expect("a CA");
+        let ca = Ca::default();
         let files = Files { folder, ca };
         files.write("ca.pem", &files.ca.pem());
         files.write("token", "0123456789abcdef");
@@ -42,10 +40,9 @@ impl Files {
             (SystemTime::UNIX_EPOCH + since).into()
         };
         (params.not_before, params.not_after) = (at(valid.start), at(valid.end));
-        let key = KeyPair::generate().expect("a key");
-        let own = params.signed_by(&key, &self.ca).expect("signed");
-        self.write(&format!("{name}.key"), &key.serialize_pem());
-        self.write(&format!("{name}.pem"), &own.pem());
+        let (certificate, key) = self.ca.issue(&params);
+        self.write(&format!("{name}.key"), &key);
+        self.write(&format!("{name}.pem"), &certificate);
     }
 
     /// Writes a file; gives its path.

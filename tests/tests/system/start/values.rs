@@ -2,11 +2,13 @@
 
 use std::process::Stdio;
 
+use longspan_tests::process::Process;
+
 use super::{
-    PATIENCE, Role,
+    Role,
     files::{DAY, Files},
 };
-use crate::kit::{command::longspan, process::Process};
+use crate::kit::command::longspan;
 
 /// A valid configuration of each role.
 fn configuration(files: &Files, role: &str) -> String {
@@ -75,7 +77,7 @@ fn validation_and_startup_refuse_what_cannot_work() {
         let variable = format!("LONGSPAN_{}", key.to_uppercase().replace('.', "_"));
         let mut command = longspan(&[role, "--config", &file]);
         command.env(variable, value).stderr(Stdio::null());
-        let status = Process::spawn(role, &mut command).wait(PATIENCE);
+        let status = Process::spawn(role, &mut command).wait();
         assert_eq!(status.code(), Some(2), "{set}");
     }
 }

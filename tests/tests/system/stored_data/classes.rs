@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use longspan_tests::postgres::Postgres;
+use longspan_tests::{http, postgres::Postgres};
 
 use super::{
     Clock, assert_responses, open,
@@ -13,7 +13,7 @@ use super::{
     stored, unpack,
 };
 use crate::{
-    kit::{backbone::Backbone, http, namespace::has_run_inside},
+    kit::{backbone::Backbone, namespace::has_run_inside},
     system::recording::{get, hashes, link, run, text},
 };
 

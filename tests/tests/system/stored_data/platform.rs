@@ -2,20 +2,19 @@
 //!
 //! Its webhook, restream and bucket are at fixed ports, so each test has a network namespace of its own.
 
-use std::{collections::BTreeSet, fs, net::SocketAddr, process::Stdio, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fs, net::SocketAddr, process::Stdio, sync::Arc};
 
 use aws_lc_rs::hmac;
 use axum::{Router, http::HeaderMap, routing::post};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use jsonwebtoken::{EncodingKey, Header};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, token::sign_with};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{Clock, REGIONS, holds, join, open, unpack};
 use crate::{
-    kit::{backbone::Backbone, command::longspan, http, media, namespace::has_run_inside},
+    kit::{backbone::Backbone, command::longspan, media, namespace::has_run_inside},
     system::{
         recording::{items, link, run, s3::S3, text},
         restream::servers::Nginx,
@@ -26,7 +25,6 @@ const FIXTURE: &str = "4372360";
 pub(super) const ARGS: [&str; 5] = ["--no-sample", "--regions", REGIONS, "--nets", "line"];
 /// Unix time at the beginning of the hour after the fixture's, so that its usage stays as it is.
 const NEXT_HOUR: i64 = 1_798_365_600;
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The secrets that the fixture's store holds encrypted.
 const WEBHOOK_SECRET: &str = "QYBxBU8jOxBbeDzXkQEORHcPsz0zItGs8Dvw8cUbCuM=";
@@ -41,14 +39,9 @@ pub(super) fn expected(backbone: &Backbone) -> Value {
 
 /// A user's token for `north/physics`, signed with the tenant's stored key.
 fn token(expected: &Value, identity: &str) -> String {
-    let header = Header {
-        kid: Some(text(&expected["key"]["id"]).into()),
-        ..Header::default()
-    };
     let video = json!({ "room": "physics", "roomJoin": true, "canPublish": true });
     let claims = json!({ "sub": identity, "iat": NEXT_HOUR, "exp": u32::MAX, "video": video });
-    let key = EncodingKey::from_secret(text(&expected["key"]["secret"]).as_bytes());
-    jsonwebtoken::encode(&header, &claims, &key).expect("a token")
+    sign_with(&expected["key"], &claims)
 }
 
 /// A request with the tenant's stored API token.
@@ -166,7 +159,7 @@ async fn stored_secrets_and_policies_are_in_force() {
     let ingest = backbone.region("cn-beijing").rtmp;
 
     let encoder = media::publish(&format!("{ingest}/live/history/teacher"), None);
-    eventually("the restream's video", TIMEOUT, async || {
+    eventually("the restream's video", async || {
         let tags = destination.tags(RESTREAM_KEY, 0);
         tags.iter().any(|tag| tag.is_picture())
     })
@@ -178,12 +171,12 @@ async fn stored_secrets_and_policies_are_in_force() {
         &format!("{ingest}/live/physics/teacher?token={token}"),
         None,
     );
-    eventually("a recording in the tenant's bucket", TIMEOUT, async || {
+    eventually("a recording in the tenant's bucket", async || {
         store.bucket().join("north/physics").exists()
     })
     .await;
     for kind in ["stream.started", "recording.started"] {
-        eventually(kind, TIMEOUT, async || events.lock().contains(kind)).await;
+        eventually(kind, async || events.lock().contains(kind)).await;
     }
 }
 
@@ -212,7 +205,7 @@ async fn stored_resources_can_be_changed_and_deleted() {
     ] {
         run(&backbone, line);
     }
-    eventually("the recording's files are gone", TIMEOUT, async || {
+    eventually("the recording's files are gone", async || {
         let folder = backbone.data().join("recordings/default/math");
         !folder.join(&recording).join("manifest.json").exists()
     })
@@ -220,11 +213,11 @@ async fn stored_resources_can_be_changed_and_deleted() {
 
     let backbone = backbone.start_again(&ARGS);
     assert_eq!(as_backend(&backbone, "keys").await.status, 401);
-    eventually("the tenant's bucket is forgotten", TIMEOUT, async || {
+    eventually("the tenant's bucket is forgotten", async || {
         backbone.api("/api/v1/recording-stores").await == json!([])
     })
     .await;
-    eventually("the groups have erased the tenant", TIMEOUT, async || {
+    eventually("the groups have erased the tenant", async || {
         let (code, _, errors) = backbone.run(&["tenant", "create", "north"]);
         assert!(code == 0 || errors.contains("being erased"), "{errors}");
         code == 0

@@ -19,7 +19,10 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{
+    eventually, free_address,
+    process::{Process, stdout_of},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{
@@ -28,8 +31,8 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Api, BOUND, Backbone, School, http};
-use crate::kit::{media, process::Process};
+use super::{Api, Backbone, School, http};
+use crate::kit::media;
 
 const DOC: &str = include_str!("../../../../docs/operator/cdn.md");
 
@@ -67,7 +70,7 @@ impl Nginx {
             _process: Process::spawn("nginx", &mut command),
             _directory: directory,
         };
-        eventually("nginx listens", BOUND, async || {
+        eventually("nginx listens", async || {
             http::get(&nginx.url).await.is_ok()
         })
         .await;
@@ -191,14 +194,7 @@ fn publish(backbone: &Backbone, url: &str) -> Process {
     );
     let options = "-f lavfi -i testsrc2=size=640x360:rate=30 -f lavfi -i sine -t 2 \
                    -c:v libx264 -preset ultrafast -g 30 -b:v 750k -c:a aac -b:a 64k";
-    assert!(
-        encoder
-            .args(options.split(' '))
-            .arg(&clip)
-            .status()
-            .unwrap()
-            .success()
-    );
+    stdout_of(encoder.args(options.split(' ')).arg(&clip));
     publisher
         .args(["-re", "-stream_loop", "-1", "-i"])
         .arg(clip);
@@ -271,7 +267,7 @@ impl Class {
     async fn until_sent(&self, edge: usize, is_sent: bool) {
         let url = format!("{}/rooms/math", self.edges[edge]);
         let token = self.school.student("math", "li");
-        eventually("the edge knows whom to send", BOUND, async || {
+        eventually("the edge knows whom to send", async || {
             http::get_as(&url, Some(&token)).await.unwrap().json()["cdn"] == is_sent
         })
         .await;
@@ -295,7 +291,7 @@ async fn outcome(url: &str) -> String {
 }
 
 async fn until(url: &str, wanted: &str) {
-    eventually(&format!("{url}: {wanted}"), BOUND, async || {
+    eventually(&format!("{url}: {wanted}"), async || {
         outcome(url).await == wanted
     })
     .await;
@@ -385,7 +381,7 @@ async fn newcomers_are_sent_above_the_threshold(class: &Class) {
     // It counts the teacher and the student of the other edge.
     class.until_sent(1, true).await;
     class.until_sent(0, true).await;
-    eventually("both edges give the same path", BOUND, async || {
+    eventually("both edges give the same path", async || {
         let path = class.directory(0, "ben").await;
         path.is_some() && path == class.directory(1, "chen").await
     })
@@ -447,7 +443,7 @@ async fn nothing_plays_without_a_token(class: &Class) {
 async fn a_removed_viewer_keeps_only_its_path(class: &Class) {
     class.set("cdn set math --url NGINX --ttl 6s");
     let exchange = class.url(0, "cdn.json", "dora");
-    let cached = eventually("a short-lived path has a cached file", BOUND, async || {
+    let cached = eventually("a short-lived path has a cached file", async || {
         let lease = http::get(&exchange).await.unwrap().json()["cdn"].clone();
         let directory = lease["next_url"]
             .as_str()
@@ -476,7 +472,7 @@ async fn a_removed_viewer_keeps_only_its_path(class: &Class) {
         .unwrap()
         .parse()
         .unwrap();
-    eventually("the path's time is over", BOUND, async || {
+    eventually("the path's time is over", async || {
         std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() > expires
     })
     .await;
@@ -486,7 +482,7 @@ async fn a_removed_viewer_keeps_only_its_path(class: &Class) {
 async fn the_cdn_survives_its_origin(class: &Class) {
     let origin = class.backbone.region("sg").edge;
     assert_eq!(class.backbone.run(&["lab", "node", "kill", &origin]).0, 0);
-    eventually("the other edge serves it", BOUND, async || {
+    eventually("the other edge serves it", async || {
         let directory = class.directory(0, "ben").await.unwrap();
         outcome(&format!("{directory}master.m3u8")).await == "ok"
     })
@@ -506,7 +502,7 @@ async fn settings_and_residency_end_its_use(class: &Class) {
     }
     class.set("cdn set --url NGINX --ttl 1h");
     class.set("cdn rm math");
-    let playlist = eventually("the tenant's setting applies", BOUND, async || {
+    let playlist = eventually("the tenant's setting applies", async || {
         let lease = http::get(&class.url(0, "cdn.json", "ben"))
             .await
             .unwrap()

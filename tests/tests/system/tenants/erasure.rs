@@ -3,23 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use longspan_telemetry::{Filter, Kind, block, read_page};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::signal, websocket::WebSocket};
 
 use super::*;
-use crate::kit::process::signal;
 
 pub fn run(backbone: &Backbone, line: &str) -> String {
     let (code, output, errors) = backbone.run(&Vec::from_iter(line.split(' ')));
     assert_eq!(code, 0, "{line}: {errors}");
     output + &errors
-}
-
-/// Waits until the edge has the tenant's key.
-async fn join(edge: &str, room: &str, token: &str) -> Socket {
-    eventually("the join", BOUND, async || {
-        Socket::join(edge, room, token).await.ok()
-    })
-    .await
 }
 
 async fn say(socket: &mut Socket, key: Option<&str>, text: &str) {
@@ -35,17 +26,16 @@ async fn say(socket: &mut Socket, key: Option<&str>, text: &str) {
 
 /// The state and history that a new member gets.
 async fn welcome(edge: &str, school: &School, room: &str) -> String {
-    let (edge, token) = (edge.replacen("http", "ws", 1), school.student(room, "zoe"));
+    let token = school.student(room, "zoe");
     let url = format!("{edge}/rooms/{room}/messages?history=1&token={token}");
-    let connect = async || connect_async(&url).await.ok();
-    let (mut socket, _) = eventually("the join", BOUND, connect).await;
+    let connect = async || WebSocket::connect(&url, &[]).await;
+    let mut socket = eventually("the join", connect).await;
     let hello = json!({"t": "hello", "session": format!("{:032x}", rand::random::<u128>())});
-    socket.send(Message::text(hello.to_string())).await.unwrap();
+    socket.send(&hello).await;
     loop {
-        let message = timeout(BOUND, socket.next()).await.expect("a welcome");
-        let message = message.expect("it is open").unwrap().to_string();
-        if message.contains(r#""t":"welcome""#) {
-            return message;
+        let message = socket.receive().await.expect("it is open");
+        if message["t"] == "welcome" {
+            return message.to_string();
         }
     }
 }
@@ -60,7 +50,7 @@ async fn history(api: &Api, room: &str) -> String {
 }
 
 async fn attends(api: &Api, room: &str, identity: &str, has_left: bool) {
-    eventually("the attendance", BOUND, async || {
+    eventually("the attendance", async || {
         let attendance = api.get(&format!("/rooms/{room}/attendance")).await;
         let mut all = attendance["participants"].as_array().unwrap().iter();
         all.any(|one| one["identity"] == identity && one["last_left_ms"].is_u64() == has_left)
@@ -69,7 +59,7 @@ async fn attends(api: &Api, room: &str, identity: &str, has_left: bool) {
 }
 
 async fn all_complete(api: &Api) {
-    eventually("the erasures", BOUND, async || {
+    eventually("the erasures", async || {
         let erasures = api.get("/erasures").await;
         (erasures.as_array().unwrap().iter()).all(|erasure| erasure["completed_ms"].is_u64())
     })
@@ -105,13 +95,14 @@ async fn a_removed_tenant_is_erased_also_at_an_edge_that_was_down() {
     let old = School::create(&admin, "north").await;
     let room = json!({"room": "math", "metadata": "earlier school"});
     old.api.post("/rooms", room).await;
-    let mut anna = join(&hk.http, "math", &old.student("math", "earlier-anna")).await;
+    let mut anna =
+        Socket::once_admitted(&hk.http, "math", &old.student("math", "earlier-anna")).await;
     say(&mut anna, None, "earlier chat").await;
     say(&mut anna, Some("board/page"), "earlier board").await;
-    let _ben = join(&sg.http, "math", &old.student("math", "earlier-ben")).await;
+    let _ben = Socket::once_admitted(&sg.http, "math", &old.student("math", "earlier-ben")).await;
     attends(&old.api, "math", "earlier-ben", false).await;
     let is_recorded = async || records(backbone.data()).contains("earlier-ben");
-    eventually("ben's records", BOUND, is_recorded).await;
+    eventually("ben's records", is_recorded).await;
     signal(backbone.child(&sg.edge), "KILL");
 
     let report = run(&backbone, "tenant rm north --force");
@@ -127,13 +118,13 @@ async fn a_removed_tenant_is_erased_also_at_an_edge_that_was_down() {
             .0
             == 200
     };
-    eventually("the name is free", BOUND, is_free).await;
+    eventually("the name is free", is_free).await;
     run(&backbone, "tenant rm north");
     let new = School::create(&admin, "north").await;
     assert_eq!(new.api.get("/erasures").await, json!([]));
     let seen = history(&new.api, "math").await + &new.api.get("/rooms/math").await.to_string();
     assert!(!seen.contains("earlier"), "{seen}");
-    eventually("the old room is not listed", BOUND, async || {
+    eventually("the old room is not listed", async || {
         new.api.get("/rooms").await == json!([])
     })
     .await;
@@ -143,7 +134,7 @@ async fn a_removed_tenant_is_erased_also_at_an_edge_that_was_down() {
         !first.contains("earlier chat") && !first.contains("board"),
         "{first}"
     );
-    let mut cleo = join(&hk.http, "math", &new.student("math", "cleo")).await;
+    let mut cleo = Socket::once_admitted(&hk.http, "math", &new.student("math", "cleo")).await;
     say(&mut cleo, None, "new chat").await;
     attends(&new.api, "math", "cleo", false).await;
 
@@ -163,7 +154,7 @@ async fn a_name_is_refused_until_the_group_that_was_down_has_erased_it() {
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
     let (admin, hk) = (Api::admin(&backbone), backbone.region("hk"));
     let old = School::create(&admin, "north").await;
-    let mut anna = join(&hk.http, "math", &old.student("math", "anna")).await;
+    let mut anna = Socket::once_admitted(&hk.http, "math", &old.student("math", "anna")).await;
     say(&mut anna, None, "earlier chat").await;
     let confine =
         json!({"residency": ["HK"], "residency_scope": "all", "force": true, "reason": "law"});
@@ -185,7 +176,7 @@ async fn a_name_is_refused_until_the_group_that_was_down_has_erased_it() {
     all_complete(&admin).await;
     let new = School::create(&admin, "north").await;
     // The relay was killed while the log was moving into its residency.
-    eventually("the move has ended", BOUND, async || {
+    eventually("the move has ended", async || {
         events::status(&new.api, "/rooms/math/messages").await == 200
     })
     .await;
@@ -199,11 +190,11 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);
     let school = School::create(&admin, "north").await;
     let api = &school.api;
-    let mut ben = join(&edge, "math", &school.student("math", "benjamin")).await;
+    let mut ben = Socket::once_admitted(&edge, "math", &school.student("math", "benjamin")).await;
     say(&mut ben, None, "ben's chat").await;
     say(&mut ben, Some("stage/anna"), "invited").await;
     for room in ["math", "art"] {
-        let mut anna = join(&edge, room, &school.student(room, "anna")).await;
+        let mut anna = Socket::once_admitted(&edge, room, &school.student(room, "anna")).await;
         say(&mut anna, None, "my phone number").await;
         say(&mut anna, Some("hand/anna"), "raised").await;
         anna.sink.close().await.unwrap();
@@ -266,7 +257,7 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     );
     assert!(history(api, "math").await.contains("benjamin"));
 
-    let mut cleo = join(&edge, "math", &school.student("math", "cleo")).await;
+    let mut cleo = Socket::once_admitted(&edge, "math", &school.student("math", "cleo")).await;
     say(&mut cleo, None, "cleo's chat").await;
     let lists = ["/stream-keys", "/restreams", "/cdns", "/recording-policies"];
     for room in ["math", "art"] {

@@ -15,22 +15,19 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::{StreamExt, stream};
-use longspan_tests::{eventually, free_address};
+use longspan_tests::{
+    TIMEOUT,
+    etcd::Etcd,
+    eventually, eventually_within, free_address, http,
+    process::{Process, signal},
+};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{net::TcpListener, time::sleep};
 use tokio_tungstenite::connect_async;
 
-use super::{Api, BOUND, School, Socket};
-use crate::kit::{
-    backbone::Backbone,
-    command::binary,
-    etcd::Etcd,
-    http, media,
-    member::Member,
-    process::{Process, signal},
-    releases,
-};
+use super::{Api, School, Socket};
+use crate::kit::{backbone::Backbone, command::binary, media, member::Member, releases};
 
 /// A backend's endpoint for webhooks.
 #[derive(Default)]
@@ -104,8 +101,8 @@ fn line(event: &Value) -> String {
     Vec::from_iter(words.into_iter().flatten()).join(" ")
 }
 
-pub async fn received(receiver: &Shared, room: &str, wanted: &str, bound: Duration) -> Vec<Value> {
-    eventually(&format!("{wanted} in {room}"), bound, async || {
+pub async fn received(receiver: &Shared, room: &str, wanted: &str) -> Vec<Value> {
+    eventually(&format!("{wanted} in {room}"), async || {
         let receiver = receiver.lock();
         let events = receiver.events.get(room)?;
         events
@@ -159,28 +156,19 @@ async fn a_class_is_reported_from_its_start_to_its_end_and_across_a_move() {
     let token = school.student("math", "=anna");
     let _near = Socket::join(&near.http, "math", &token).await.unwrap();
     let _far = Socket::join(&far.http, "math", &token).await.unwrap();
-    received(&receiver, "math", "participant.joined =anna", BOUND).await;
+    received(&receiver, "math", "participant.joined =anna").await;
     let token = school.teacher("math", "teacher");
     let _publisher = media::publish(
         &format!("{}/live/math/board?token={token}", near.rtmp),
         None,
     );
-    received(&receiver, "math", "stream.started board", BOUND).await;
-    let (code, _, errors) = backbone.run(&[
-        "room", "move", "math", "--tenant", "north", "--region", "sg", "--reason", "test",
-    ]);
-    assert_eq!(code, 0, "{errors}");
+    received(&receiver, "math", "stream.started board").await;
+    backbone.run_line("room move math --tenant north --region sg --reason test");
     api.post("/rooms/math/streams/board/stop", json!({})).await;
-    received(
-        &receiver,
-        "math",
-        "participant.left teacher disconnected",
-        BOUND,
-    )
-    .await;
+    received(&receiver, "math", "participant.left teacher disconnected").await;
     api.post("/rooms/math/end", json!({})).await;
     let attendance = api.get("/rooms/math/attendance").await;
-    let events = received(&receiver, "math", "room.ended ended", BOUND).await;
+    let events = received(&receiver, "math", "room.ended ended").await;
     assert_eq!(
         Vec::from_iter(events.iter().map(line)),
         [
@@ -225,13 +213,13 @@ async fn a_webhook_that_is_gone_is_disabled_and_can_catch_up() {
     let (receiver, id) = Receiver::register(api).await;
     let run = |verb, rest: &[&str]| backbone.run(&[&["webhook", verb, &id], rest].concat());
     assert_eq!(run("test", &[]).0, 0);
-    received(&receiver, "test", "webhook.test", BOUND).await;
+    received(&receiver, "test", "webhook.test").await;
     receiver.lock().is_gone = true;
     assert_eq!(run("test", &[]).0, 1);
 
     let join = async |room| Socket::join(&edge, room, &school.student(room, "anna")).await;
     let _math = join("math").await.unwrap();
-    eventually("it is disabled", BOUND, async || {
+    eventually("it is disabled", async || {
         api.get("/webhooks").await[0]["disabled"] == true
     })
     .await;
@@ -248,7 +236,7 @@ async fn a_webhook_that_is_gone_is_disabled_and_can_catch_up() {
     assert_eq!(receiver.lock().events["math"], missed[..2]);
     assert_eq!(run("enable", &[]).0, 0);
     let _art = join("art").await.unwrap();
-    received(&receiver, "art", "participant.joined anna", BOUND).await;
+    received(&receiver, "art", "participant.joined anna").await;
 }
 
 /// A second controller, which shares the store and the secrets of `up`'s.
@@ -289,7 +277,7 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
         base,
         ..school.api.clone()
     };
-    eventually("the second controller", BOUND, async || {
+    eventually("the second controller", async || {
         status(&api, "/webhooks").await == 200
     })
     .await;
@@ -305,7 +293,7 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
         }
     }
     for room in ROOMS {
-        received(&receiver, room, "participant.joined hk-edge-1", BOUND).await;
+        received(&receiver, room, "participant.joined hk-edge-1").await;
     }
     let visit = async |n: usize| {
         let (room, edge) = (
@@ -328,11 +316,11 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
         .for_each_concurrent(8, visit)
         .await;
     let refused = receiver.lock().refused;
-    eventually("the next leader's attempt", BOUND, async || {
+    eventually("the next leader's attempt", async || {
         receiver.lock().refused > refused
     })
     .await;
-    eventually("the failure is shown", BOUND, async || {
+    eventually("the failure is shown", async || {
         api.get("/webhooks").await[0]["error"].as_str().map(drop)
     })
     .await;
@@ -362,7 +350,7 @@ async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_dow
         };
         let has_enough = || receiver.lock().events[room].len() >= wanted.len();
         let has_all = async || has_enough() && is_complete(lines());
-        eventually("all events", 3 * BOUND, has_all).await;
+        eventually_within(2 * TIMEOUT, "all events", has_all).await;
         let events = receiver.lock().events[room].clone();
         assert_eq!(listed(&api, room, 1_000).await[..events.len()], events);
         let mut present = BTreeSet::new();
@@ -452,7 +440,7 @@ pub async fn send_messages_and_continue_with(earlier: &[&str]) {
     // An edge that stops reports that its participants have left.
     drop((anna, ben));
     signal(backbone.child("hk-edge-1"), "TERM");
-    eventually("both leaves", BOUND, async || {
+    eventually("both leaves", async || {
         listed(api, "math", 10).await.len() >= 5
     })
     .await;
@@ -462,11 +450,11 @@ pub async fn send_messages_and_continue_with(earlier: &[&str]) {
     // Earlier releases open the store and the log that this one has written.
     for release in earlier.iter().copied().filter_map(releases::binary) {
         backbone.process.signal("TERM");
-        backbone.process.wait(BOUND);
+        backbone.process.wait();
         let data = std::mem::replace(&mut backbone.data, tempfile::tempdir().unwrap());
         backbone = Backbone::start_by(Command::new(release), data, &args, &[]);
         let (edge, session) = (backbone.region("hk").http, "0a".repeat(16));
-        let member = eventually("the room", BOUND, async || {
+        let member = eventually("the room", async || {
             Member::try_join(&edge, "math", &session).await
         })
         .await;

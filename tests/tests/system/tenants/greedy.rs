@@ -4,11 +4,11 @@
 //! The limits in [`SESSIONS`] and [`CONNECTIONS`] are driven here, with real processes. The others are driven where they are
 //! enforced, by a test with the comment `// greedy: NAME`.
 
-use std::{any::Any, collections::BTreeSet, fs};
+use std::{any::Any, collections::BTreeSet, fs, time::Duration};
 
 use axum::{Router, routing::post};
 use futures_util::future::{LocalBoxFuture, join_all};
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http, within};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -100,7 +100,10 @@ impl Tenant<'_> {
 
     async fn watch_another(&self, n: usize) -> Taken {
         let url = format!("{}/live/hall/s{n}.flv", self.edge.http);
-        let response = http::open(&url, Some(&self.token("hall", 100))).await?;
+        let response = http::Request::new("GET", &url)
+            .bearer(Some(&self.token("hall", 100)))
+            .open()
+            .await?;
         if response.status() == 200 {
             return Ok(Box::new(response));
         }
@@ -147,8 +150,8 @@ impl Tenant<'_> {
         tcp.write_all(request.as_bytes()).await.unwrap();
         let mut response = Vec::new();
         while !response.starts_with(b"HTTP/1.1 2") && !response.trim_ascii().ends_with(b"}") {
-            let read = timeout(BOUND, tcp.read_buf(&mut response)).await;
-            assert!(read.unwrap().unwrap() > 0, "closed after {response:?}");
+            let read = within("a response", tcp.read_buf(&mut response)).await;
+            assert!(read.unwrap() > 0, "closed after {response:?}");
         }
         match response.starts_with(b"HTTP/1.1 2") {
             true => Ok(Box::new(tcp)),
@@ -182,7 +185,7 @@ impl Tenant<'_> {
             )
         };
         join_all((0..20).map(add)).await;
-        eventually("edges for the restreams", BOUND, async || {
+        eventually("edges for the restreams", async || {
             let all = api.get("/restreams?limit=1000").await;
             let mut all = all.as_array()?.iter();
             match all.find(|restream| restream["edge"].is_null()) {
@@ -209,7 +212,7 @@ impl Tenant<'_> {
             AbortOnDropHandle::new(tokio::spawn(axum::serve(listener, router).into_future()));
         api.post("/webhooks", json!({"url": url})).await;
         let mut received = async |kind: &str| loop {
-            let event = timeout(BOUND, events.recv()).await.expect(kind).unwrap();
+            let event = within(kind, events.recv()).await.unwrap();
             let event: Value = serde_json::from_str(&event).unwrap();
             if event["type"] == kind && event["data"]["room"] == "math" {
                 break;
@@ -225,7 +228,7 @@ impl Tenant<'_> {
         received("stream.started").await;
         api.post("/rooms/math/recordings/start", json!({})).await;
         let playlist = format!("{}/hls/math/camera/index.m3u8", self.edge.http);
-        eventually("the stream plays", BOUND, async || {
+        eventually("the stream plays", async || {
             let answer = http::get_as(&playlist, Some(&token)).await.ok()?;
             (answer.status == 200).then_some(())
         })
@@ -256,7 +259,7 @@ async fn drive(drivers: &[Driver], check: impl AsyncFnOnce(&Backbone, &Api)) {
     greedy.school.api.post("/webhooks", webhook).await;
     // By then the edge knows that the backbone has several tenants.
     let joined = async || modest.join(999).await.ok();
-    drop(eventually("the first join", BOUND, joined).await);
+    drop(eventually("the first join", joined).await);
 
     let listed = BTreeSet::from_iter(limits::all().into_iter().map(|limit| limit.name));
     let mut held = Vec::new();
@@ -283,7 +286,7 @@ async fn drive(drivers: &[Driver], check: impl AsyncFnOnce(&Backbone, &Api)) {
 }
 
 async fn until_reported(admin: &Api, name: &str, listed: &BTreeSet<String>) {
-    eventually(&format!("80 % of {name}"), BOUND, async || {
+    eventually(&format!("80 % of {name}"), async || {
         let all = admin.get("/limits").await;
         let all: Vec<longspan_api::LimitUsage> = serde_json::from_value(all).unwrap();
         for usage in &all {
@@ -306,7 +309,7 @@ async fn sessions_rooms_and_classes_are_left_for_another_tenant_and_the_operator
         let config: toml::Table = fs::read_to_string(config).unwrap().parse().unwrap();
         let admin = config["admin"]["listen"].as_str().unwrap();
         let url = format!("http://{admin}/metrics");
-        eventually("the metric", BOUND, async || {
+        eventually("the metric", async || {
             let text = String::from_utf8(http::get(&url).await.ok()?.body.into()).ok()?;
             let labels = [r#"limit="rooms per edge""#];
             http::metric(&text, "longspan_limit_usage_ratio", &labels).filter(|ratio| *ratio >= 0.8)

@@ -2,17 +2,22 @@
 
 use std::{collections::BTreeSet, fs, process::Command, time::Duration};
 
-use longspan_tests::{eventually, postgres::Postgres};
+use longspan_tests::{
+    etcd::Etcd,
+    eventually, http,
+    postgres::Postgres,
+    process::{signal, stdout_of},
+};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
-    Api, BOUND, School, Socket,
+    Api, School, Socket,
     events::{Receiver, received, second_controller, status},
 };
 use crate::{
-    kit::{backbone::Backbone, etcd::Etcd, http, media, process::signal},
+    kit::{backbone::Backbone, media},
     system::recording::{items, run, text},
 };
 
@@ -47,7 +52,7 @@ async fn teach(school: &School, edge: &str, room: &str, students: &[&str]) {
                 .await
                 .ok()
         };
-        sockets.push(eventually("a join", BOUND, join).await);
+        sockets.push(eventually("a join", join).await);
     }
     school
         .api
@@ -57,7 +62,7 @@ async fn teach(school: &School, edge: &str, room: &str, students: &[&str]) {
 
 /// Waits until a room has this many classes, all ended. The oldest is first.
 async fn ended(api: &Api, room: &str, count: usize) -> Vec<Value> {
-    eventually("the classes have ended", BOUND, async || {
+    eventually("the classes have ended", async || {
         let page = api.get(&format!("/classes?room={room}")).await;
         let classes = Vec::from_iter(items(&page["classes"]).iter().rev().cloned());
         (classes.len() == count && classes.iter().all(|class| class["ended_ms"].is_u64()))
@@ -105,10 +110,10 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         &format!("{}/live/math/board?token={token}", region.rtmp),
         None,
     );
-    let events = received(&receiver, "math", "stream.started board", BOUND).await;
+    let events = received(&receiver, "math", "stream.started board").await;
     let id = text(&events.last().unwrap()["data"]["class"]).to_owned();
     let path = format!("/classes/{id}");
-    eventually("the class is being recorded", BOUND, async || {
+    eventually("the class is being recorded", async || {
         status(api, &path).await == 200
             && api.get(&path).await["recordings"][0]["state"] == "recording"
     })
@@ -157,7 +162,7 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         items(&audit).len() == 1 && !audit.to_string().contains("word"),
         "{audit}"
     );
-    eventually("history has moved", 2 * BOUND, async || {
+    eventually("history has moved", async || {
         rows(&postgres, "kind <> 'audit record'") == 5
     })
     .await;
@@ -186,7 +191,7 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
 
     postgres.kill();
     assert_eq!(status(api, "/classes").await, 503);
-    eventually("status reports it", BOUND, async || {
+    eventually("status reports it", async || {
         backbone
             .run(&["status"])
             .1
@@ -195,7 +200,7 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
     .await;
     postgres.restart().await;
     run(&backbone, "database rm");
-    eventually("history is back", BOUND, async || {
+    eventually("history is back", async || {
         admin.get("/database").await["state"] == "none"
     })
     .await;
@@ -205,7 +210,7 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
     // The database has been released, so it is taken without force.
     assert_eq!(set_database(&backbone, &url, &with_ca).0, 0);
     let moved = async || rows(&postgres, "kind <> 'audit record'") == 5;
-    eventually("history has moved again", BOUND, moved).await;
+    eventually("history has moved again", moved).await;
     let deliveries = async || {
         api.get(&format!("/webhooks/{webhook}/deliveries"))
             .await
@@ -229,7 +234,7 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         .await;
     assert!(removal["erasure"]["completed_ms"].is_null(), "{removal}");
     postgres.restart().await;
-    eventually("the name is free", BOUND, async || {
+    eventually("the name is free", async || {
         admin
             .try_post("/tenants", json!({"tenant": "north"}))
             .await
@@ -252,12 +257,12 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         .output();
     assert!(!String::from_utf8_lossy(&files.unwrap().stdout).contains(recording));
     let is_empty = async || rows(&postgres, "kind <> 'audit record'") == 0;
-    eventually("no row is left", BOUND, is_empty).await;
+    eventually("no row is left", is_empty).await;
 }
 
 /// Waits until all erasures are complete.
 async fn erased(admin: &Api) {
-    eventually("the erasure is complete", BOUND, async || {
+    eventually("the erasure is complete", async || {
         let erasures = admin.get("/erasures").await;
         items(&erasures)
             .iter()
@@ -293,7 +298,7 @@ async fn attendance_is_stored_only_within_its_residency() {
             [format!("{room}-student")]
         );
     }
-    eventually("the attendance has moved", BOUND, async || {
+    eventually("the attendance has moved", async || {
         rows(&postgres, "value LIKE '%near-student%'") == 1
     })
     .await;
@@ -305,7 +310,7 @@ async fn attendance_is_stored_only_within_its_residency() {
 /// Repeats a request while no controller leads.
 async fn persist(api: &Api, path: &str, body: Value) -> usize {
     let mut attempts = 0;
-    eventually(path, BOUND, async || {
+    eventually(path, async || {
         attempts += 1;
         api.try_post(path, body.clone()).await.0 == 200
     })
@@ -320,20 +325,13 @@ async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die
         std::env::var("LONGSPAN_TEST_OUTAGE_S").map_or(0, |seconds| seconds.parse().unwrap());
     let (etcd, mut postgres) = (Etcd::start(), Postgres::start(None).await);
     // The usage of a day that is old enough for the database.
-    let day = Command::new("date")
-        .args(["-ud", "70 days ago", "+%F"])
-        .output()
-        .unwrap()
-        .stdout;
-    let day = String::from_utf8(day).unwrap().trim().to_owned();
+    let day = stdout_of(Command::new("date").args(["-ud", "70 days ago", "+%F"]));
+    let day = day.trim().to_owned();
     let (key, value) = (
         format!("/longspan/v1/usage/days/{day}/00"),
         r#"{"v":1,"rows":[{"tenant":["old","",[0,0,0,0,4321]]}]}"#,
     );
-    let put = Command::new("etcdctl")
-        .args(["--endpoints", &etcd.client, "put", &key, value])
-        .output();
-    assert!(put.unwrap().status.success());
+    stdout_of(Command::new("etcdctl").args(["--endpoints", &etcd.client, "put", &key, value]));
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk", "--etcd", &etcd.client]);
     let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);
     let mut school = School::create(&admin, "north").await;
@@ -347,7 +345,7 @@ async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die
     for round in 0..4 {
         school.api.base = followers[0].1.1.clone();
         let is_up = async || http::get(&format!("{}/", school.api.base)).await.is_ok();
-        eventually("the controller listens", BOUND, is_up).await;
+        eventually("the controller listens", is_up).await;
         let names = Vec::from_iter((0..5).map(|n| format!("r{round}-{n}")));
         let mut sockets = Vec::new();
         for room in &names {
@@ -357,7 +355,7 @@ async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die
                     .await
                     .ok()
             };
-            let mut socket = eventually("a join", BOUND, join).await;
+            let mut socket = eventually("a join", join).await;
             assert!(socket.chats().await);
             sockets.push(socket);
         }
@@ -366,10 +364,7 @@ async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die
         }
         match round {
             0 => {
-                eventually("the first rows", BOUND, async || {
-                    rows(&postgres, "true") > 0
-                })
-                .await;
+                eventually("the first rows", async || rows(&postgres, "true") > 0).await;
                 postgres.kill();
                 down = Some(sleep(Duration::from_secs(outage)));
             }
@@ -401,7 +396,7 @@ async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die
             ..admin
         },
     );
-    eventually("all has moved", 2 * BOUND, async || {
+    eventually("all has moved", async || {
         rows(
             &postgres,
             "kind IN ('class', 'attendance', 'usage of a day')",
@@ -445,7 +440,7 @@ async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die
         "{audit}"
     );
     let is_history = |key: &&String| key.contains("/class-history/") || key.contains("usage/days/");
-    eventually("the store has no history", BOUND, async || {
+    eventually("the store has no history", async || {
         !etcd.keys().iter().any(|key| is_history(&key))
     })
     .await;

@@ -9,7 +9,8 @@ use aws_lc_rs::{
     },
 };
 use axum::{Router, http::StatusCode, routing::get};
-use longspan_tests::eventually;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use longspan_tests::{eventually, http};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PKCS_RSA_SHA256};
 use tokio::net::TcpListener;
 
@@ -31,10 +32,7 @@ async fn opens(edge: &str, token: &str) -> String {
 }
 
 async fn until(edge: &str, token: &str, expected: &str) {
-    eventually(expected, BOUND, async || {
-        (opens(edge, token).await == expected).then_some(())
-    })
-    .await;
+    eventually(expected, async || opens(edge, token).await == expected).await;
 }
 
 fn signed(algorithm: &str, kid: &str, pair: &KeyPair) -> String {
@@ -148,7 +146,7 @@ async fn keys_sign_for_their_tenant_only_and_survive_a_restart() {
         .post(&revoke, json!({"owner": "somebody else"}))
         .await;
     until(&edge, &ben, "token_invalid").await;
-    eventually("the audit log names the token", BOUND, async || {
+    eventually("the audit log names the token", async || {
         let records = admin.get("/audit").await;
         let mut revoked = records
             .as_array()?
@@ -171,7 +169,7 @@ async fn keys_sign_for_their_tenant_only_and_survive_a_restart() {
         base: admin.base.clone(),
         ..south.api
     };
-    eventually("a warning", BOUND, async || {
+    eventually("a warning", async || {
         south.get("/keys").await[0]["warnings"][0]
             .as_str()
             .map(drop)
@@ -206,7 +204,7 @@ async fn an_older_store_relaxes_nothing_until_it_is_accepted() {
         run(&backbone, "lab node kill controller-1");
         std::fs::copy(from, to).unwrap();
         run(&backbone, "lab node restart controller-1");
-        eventually("the controller leads", BOUND, async || {
+        eventually("the controller leads", async || {
             backbone.run(&["tenant", "ls"]).0 == 0
         })
         .await;
@@ -227,7 +225,7 @@ async fn an_older_store_relaxes_nothing_until_it_is_accepted() {
     assert_eq!(admin.get("/outages").await["store_loss"], Value::Null);
 
     copy(&backup, &store).await;
-    eventually("the loss is reported", BOUND, async || {
+    eventually("the loss is reported", async || {
         backbone.run(&["status"]).1.contains("has lost changes")
     })
     .await;
@@ -246,4 +244,10 @@ async fn an_older_store_relaxes_nothing_until_it_is_accepted() {
     until(&edge, &eve, "north").await;
     until(&edge, &ben, "token_invalid").await;
     assert_eq!(admin.get("/outages").await["store_loss"], Value::Null);
+}
+
+fn jwt(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
+    let [header, claims] = [header, claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string()));
+    let text = format!("{header}.{claims}");
+    format!("{text}.{}", URL_SAFE_NO_PAD.encode(sign(text.as_bytes())))
 }

@@ -1,6 +1,6 @@
 //! Participant limits, quotas, paging, default policies, and rooms that end when they are empty.
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http};
 
 use super::*;
 use crate::kit::rtmp::Publisher;
@@ -8,7 +8,7 @@ use crate::kit::rtmp::Publisher;
 /// Waits until the edge refuses new identities in this room, and returns its message.
 async fn until_refused(school: &School, edge: &str, room: &str, slug: &str) -> String {
     let url = format!("{edge}/hls/{room}/none/index.m3u8");
-    eventually(slug, BOUND, async || {
+    eventually(slug, async || {
         let answer = http::get_as(&url, Some(&school.student(room, "probe")))
             .await
             .ok()?
@@ -39,12 +39,8 @@ async fn limits_hold_across_edges_and_refusals_name_them() {
     );
     let school = School::create(&admin, "north").await;
     let set = async |body| admin.post("/tenants/north", body).await;
-    let join = async |edge: &str, room, token: String| {
-        eventually("a join", BOUND, async || {
-            Socket::join(edge, room, &token).await.ok()
-        })
-        .await
-    };
+    let join =
+        async |edge: &str, room, token: String| Socket::once_admitted(edge, room, &token).await;
 
     set(json!({"policy": {"messages": 50, "residency": ["HK", "SG"]}})).await;
     let room = json!({"room": "math", "max_participants": 2, "metadata": "algebra", "policy": {"mode": "lecture"}});
@@ -67,7 +63,7 @@ async fn limits_hold_across_edges_and_refusals_name_them() {
     let info = http::get_as(&format!("{}/rooms/math", far.http), Some(&teacher)).await;
     assert_eq!(info.unwrap().json()["metadata"], "algebra");
 
-    let page = eventually("both edges answer", BOUND, async || {
+    let page = eventually("both edges answer", async || {
         let page = school.api.get("/rooms/math/participants?limit=2").await;
         (page["unreached"] == json!([])).then_some(page)
     })
@@ -80,7 +76,7 @@ async fn limits_hold_across_edges_and_refusals_name_them() {
         (&page["participants"][1]["name"], &page["next"]),
         (&json!("BEN"), &json!("ben"))
     );
-    eventually("the last page", BOUND, async || {
+    eventually("the last page", async || {
         let page = school
             .api
             .get("/rooms/math/participants?limit=2&after=ben")
@@ -97,11 +93,10 @@ async fn limits_hold_across_edges_and_refusals_name_them() {
             .contains("rooms of 1")
     );
     set(json!({"unlimited": ["rooms"], "quotas": {"viewers": 3}})).await;
-    eventually("the quota of viewers", BOUND, async || {
+    eventually("the quota of viewers", async || {
         until_refused(&school, &far.http, "music", "quota_exceeded")
             .await
             .contains("viewers of 3")
-            .then_some(())
     })
     .await;
     set(json!({"unlimited": ["viewers"], "quotas": {"mbps": 0, "publishers": 1}})).await;
@@ -136,12 +131,12 @@ async fn limits_hold_across_edges_and_refusals_name_them() {
     );
     let token = school.student("short", "chen");
     assert!(join(&near.http, "short", token.clone()).await.chats().await);
-    eventually("the empty room ends", BOUND, async || {
-        (school.api.get("/rooms/short").await["closed"] == true).then_some(())
+    eventually("the empty room ends", async || {
+        school.api.get("/rooms/short").await["closed"] == true
     })
     .await;
-    eventually("it stays closed", BOUND, async || {
-        (Socket::refusal(&far.http, "short", &token).await == "room_ended").then_some(())
+    eventually("it stays closed", async || {
+        Socket::refusal(&far.http, "short", &token).await == "room_ended"
     })
     .await;
 }

@@ -12,26 +12,22 @@ mod scheduling;
 mod server_api;
 mod why;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use aws_lc_rs::hmac;
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt, stream::SplitSink};
-use http_body_util::{BodyExt, Full};
-use hyper::Request;
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-use serde_json::{Value, json};
-use tokio::{net::TcpStream, sync::mpsc, time::timeout};
-use tokio_tungstenite::{
-    MaybeTlsStream, WebSocketStream, connect_async,
-    tungstenite::{Error, Message},
+use http_body_util::BodyExt;
+use longspan_tests::{
+    eventually, http,
+    token::sign_with,
+    websocket::{self, WebSocket},
+    within,
 };
+use serde_json::{Value, json};
+use tokio::{net::TcpStream, sync::mpsc};
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, tungstenite::Message};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::kit::{backbone::Backbone, http};
-
-pub const BOUND: Duration = Duration::from_secs(60);
+use crate::kit::backbone::Backbone;
 
 /// The operator API at a controller, or at an edge, with one token.
 #[derive(Clone)]
@@ -55,15 +51,11 @@ impl Api {
 
     /// The same for any path.
     pub async fn post_to(&self, path: &str, body: Value) -> (u16, Value) {
-        let request = Request::post(format!("{}{path}", self.base))
+        let request = http::Request::new("POST", &format!("{}{path}", self.base))
             .header("content-type", "application/json")
-            .header("authorization", format!("Bearer {}", self.token))
-            .body(Full::new(Bytes::from(body.to_string())));
-        let client = Client::builder(TokioExecutor::new()).build_http();
-        let response = client.request(request.unwrap()).await.unwrap();
-        let status = response.status().as_u16();
-        let body = response.into_body().collect().await.unwrap().to_bytes();
-        (status, serde_json::from_slice(&body).unwrap())
+            .bearer(Some(&self.token));
+        let answer = request.body(body).send().await.unwrap();
+        (answer.status, answer.json())
     }
 
     pub async fn post(&self, path: &str, body: Value) -> Value {
@@ -103,14 +95,7 @@ impl School {
     }
 
     pub fn sign(&self, claims: &Value) -> String {
-        let key = hmac::Key::new(
-            hmac::HMAC_SHA256,
-            self.key["secret"].as_str().unwrap().as_bytes(),
-        );
-        let header = json!({"alg": "HS256", "kid": self.key["id"]});
-        jwt(&header, claims, |text| {
-            hmac::sign(&key, text).as_ref().to_vec()
-        })
+        sign_with(&self.key, claims)
     }
 
     pub fn student(&self, room: &str, identity: &str) -> String {
@@ -134,12 +119,6 @@ pub fn claims(room: &str, identity: &str) -> Value {
            "video": {"room": room, "roomJoin": true, "canPublish": false}})
 }
 
-fn jwt(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
-    let [header, claims] = [header, claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string()));
-    let text = format!("{header}.{claims}");
-    format!("{text}.{}", URL_SAFE_NO_PAD.encode(sign(text.as_bytes())))
-}
-
 /// A room's WebSocket.
 #[derive(Debug)]
 pub struct Socket {
@@ -153,18 +132,11 @@ pub struct Socket {
 impl Socket {
     /// The error is the edge's.
     pub async fn join(edge: &str, room: &str, token: &str) -> Result<Socket, Value> {
-        let url = format!(
-            "{}/rooms/{room}/messages?token={token}",
-            edge.replacen("http", "ws", 1)
-        );
-        let socket = match connect_async(url).await {
-            Ok((socket, _)) => socket,
-            Err(Error::Http(refusal)) => {
-                return Err(serde_json::from_slice(refusal.body().as_deref().unwrap()).unwrap());
-            }
-            Err(error) => panic!("{error}"),
-        };
-        let ((sink, mut stream), (sender, received)) = (socket.split(), mpsc::unbounded_channel());
+        let url = format!("{edge}/rooms/{room}/messages?token={token}");
+        let socket = WebSocket::connect(&url, &[]).await;
+        let socket = socket.map_err(|error| websocket::refusal(error).json())?;
+        let ((sink, mut stream), (sender, received)) =
+            (socket.stream.split(), mpsc::unbounded_channel());
         let _reader = AbortOnDropHandle::new(tokio::spawn(async move {
             while let Some(Ok(message)) = stream.next().await {
                 let _ = sender.send(message);
@@ -189,6 +161,11 @@ impl Socket {
         }
     }
 
+    /// Joins as soon as the edge accepts the token.
+    pub async fn once_admitted(edge: &str, room: &str, token: &str) -> Socket {
+        eventually("a join", async || Socket::join(edge, room, token).await).await
+    }
+
     /// The slug with which the edge refuses this token; "ok" if it does not.
     pub async fn refusal(edge: &str, room: &str, token: &str) -> String {
         let refusal = Socket::join(edge, room, token).await.err();
@@ -205,10 +182,7 @@ impl Socket {
     /// The next message of one of these types; else the reason with which the edge closes.
     pub async fn next(&mut self, types: &[&str]) -> Result<Value, String> {
         loop {
-            match timeout(BOUND, self.received.recv())
-                .await
-                .expect("a message")
-            {
+            match within("a message", self.received.recv()).await {
                 Some(Message::Text(text)) => {
                     let message: Value = serde_json::from_str(&text).unwrap();
                     if types.iter().any(|it| message["t"] == *it) {

@@ -1,8 +1,10 @@
 //! Who meets whom at an edge's tracker, and for how long. Browsers are in `web/client/test/real-p2p.test.mjs`.
 
 use longspan_proto::user_token::LEEWAY;
-use longspan_tests::eventually;
-use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+use longspan_tests::{
+    eventually,
+    websocket::{self, WebSocket},
+};
 
 use super::*;
 
@@ -10,24 +12,19 @@ const SCHOOL: &str = "2001:db8:0:1::1";
 
 /// A viewer at the tracker.
 struct Peer {
-    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    socket: WebSocket,
     id: String,
 }
 
 impl Peer {
     /// Joins as a trusted proxy does for `address`. The error is the edge's slug.
     async fn join(edge: &str, room: &str, token: &str, address: &str) -> Result<Peer, String> {
-        let url = format!("ws{}/p2p/{room}/teacher?token={token}", &edge[4..]);
-        let mut request = url.into_client_request().unwrap();
-        (request.headers_mut()).insert("x-forwarded-for", address.parse().unwrap());
-        let socket = match connect_async(request).await {
-            Ok((socket, _)) => socket,
-            Err(Error::Http(refusal)) => {
-                let body: Value = serde_json::from_slice(&refusal.into_body().unwrap()).unwrap();
-                return Err(body["error"].as_str().unwrap().to_owned());
-            }
-            Err(error) => panic!("{error}"),
-        };
+        let url = format!("{edge}/p2p/{room}/teacher?token={token}");
+        let socket = WebSocket::connect(&url, &[("x-forwarded-for", address)]).await;
+        let socket = socket.map_err(|error| {
+            let refusal = websocket::refusal(error).json();
+            refusal["error"].as_str().unwrap().to_owned()
+        })?;
         let id = format!("{:020}", rand::random::<u64>());
         Ok(Peer { socket, id })
     }
@@ -36,8 +33,7 @@ impl Peer {
         message["action"] = "announce".into();
         message["info_hash"] = "h".repeat(20).into();
         message["peer_id"] = self.id.clone().into();
-        let message = Message::text(message.to_string());
-        self.socket.send(message).await.unwrap();
+        self.socket.send(&message).await;
     }
 
     /// Makes an offer, and returns the size of its swarm.
@@ -49,11 +45,8 @@ impl Peer {
 
     /// A close frame is its reason.
     async fn next(&mut self) -> Value {
-        match timeout(BOUND, self.socket.next()).await.expect("a message") {
-            Some(Ok(Message::Text(text))) => serde_json::from_str(&text).unwrap(),
-            Some(Ok(Message::Close(Some(close)))) => close.reason.as_str().into(),
-            other => panic!("{other:?}"),
-        }
+        let message = self.socket.receive().await;
+        message.unwrap_or_else(|close| close.expect("a close frame").1.into())
     }
 
     async fn close_reason(mut self) -> Value {
@@ -75,13 +68,13 @@ async fn a_swarm_has_only_current_viewers_of_one_room_behind_one_address() {
     let join = async |school: &School, room, identity, address| {
         let token = school.student(room, identity);
         let peer = async || Peer::join(&edge, room, &token, address).await.ok();
-        eventually("the tracker admits a viewer", BOUND, peer).await
+        eventually("the tracker admits a viewer", peer).await
     };
     let refusal =
         async |token: &str, address| Peer::join(&edge, "math", token, address).await.err();
     let until_refused = async |token: &str, slug| {
         let is_refused = async || refusal(token, SCHOOL).await.filter(|it| it == slug);
-        eventually(slug, BOUND, is_refused).await
+        eventually(slug, is_refused).await
     };
 
     let anna_token = north.student("math", "anna");
@@ -92,8 +85,7 @@ async fn a_swarm_has_only_current_viewers_of_one_room_behind_one_address() {
         code != 0 && error.contains("requires the mode broadcast"),
         "{error}"
     );
-    let (code, _, error) = backbone.run(&[&create[..], &["--mode", "broadcast"]].concat());
-    assert_eq!(code, 0, "{error}");
+    backbone.run_ok(&[&create[..], &["--mode", "broadcast"]].concat());
     assert_eq!(north.api.get("/rooms/math").await["p2p"], true);
     for (school, room) in [(&north, "art"), (&south, "math")] {
         let body = json!({"room": room, "p2p": true, "policy": {"mode": "broadcast"}});
@@ -136,7 +128,7 @@ async fn a_swarm_has_only_current_viewers_of_one_room_behind_one_address() {
     until_refused(&ben_token, "removed").await;
 
     // Also without `auth.streams_end`.
-    let expiring = eventually("a token that is about to expire", BOUND, async || {
+    let expiring = eventually("a token that is about to expire", async || {
         let mut claims = claims("math", "cleo");
         claims["exp"] = (claims["iat"].as_f64().unwrap() + 3.0 - LEEWAY as f64).into();
         Peer::join(&edge, "math", &north.sign(&claims), SCHOOL)

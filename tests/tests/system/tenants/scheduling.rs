@@ -1,19 +1,12 @@
 //! Before a class: its start time, its prepared state and messages, and a residency that its tenant cannot widen.
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, http};
 
 use super::*;
 use crate::kit::rtmp::Publisher;
 
-async fn join(edge: &str, room: &str, token: &str) -> Socket {
-    eventually("a join", BOUND, async || {
-        Socket::join(edge, room, token).await.ok()
-    })
-    .await
-}
-
 async fn refusal(edge: &str, room: &str, token: &str, slug: &str) -> Value {
-    eventually(slug, BOUND, async || {
+    eventually(slug, async || {
         let refusal = Socket::join(edge, room, token).await.err();
         refusal.filter(|refusal| refusal["error"] == slug)
     })
@@ -99,28 +92,25 @@ async fn a_class_is_prepared_and_admits_students_from_its_start() {
         .await;
 
     // The teacher has a look and leaves. Then `short` ends for being empty, but `math` does not.
-    drop(join(&edge.http, "math", &school.teacher("math", "ms-li")).await);
+    drop(Socket::once_admitted(&edge.http, "math", &school.teacher("math", "ms-li")).await);
     school
         .api
         .post("/rooms", json!({"room": "short", "end_when_empty_s": 2}))
         .await;
     assert!(
-        join(&edge.http, "short", &school.student("short", "chen"))
+        Socket::once_admitted(&edge.http, "short", &school.student("short", "chen"))
             .await
             .chats()
             .await
     );
-    eventually("the empty room ends", BOUND, async || {
-        (school.api.get("/rooms/short").await["closed"] == true).then_some(())
+    eventually("the empty room ends", async || {
+        school.api.get("/rooms/short").await["closed"] == true
     })
     .await;
     assert_eq!(school.api.get("/rooms/math").await["closed"], false);
 
-    let (code, _, why) = backbone.run(&[
-        "room", "create", "math", "--tenant", "north", "--starts", "1s",
-    ]);
-    assert_eq!(code, 0, "{why}");
-    let mut socket = join(&edge.http, "math", &student).await;
+    backbone.run_line("room create math --tenant north --starts 1s");
+    let mut socket = Socket::once_admitted(&edge.http, "math", &student).await;
     assert!(socket.chats().await);
     let hint = json!({"topic": "hint", "body": 1, "to": long});
     assert_eq!(
@@ -232,8 +222,7 @@ async fn an_app_token_cannot_widen_a_locked_residency() {
         assert_eq!(countries(room).await, json!([country]));
     }
     let unlock = "room policy exam --tenant north --unlock-residency --reason test --detach";
-    let (code, _, why) = backbone.run(&Vec::from_iter(unlock.split(' ')));
-    assert_eq!(code, 0, "{why}");
+    backbone.run_line(unlock);
     assert_eq!(
         set(&app, "exam", json!({"residency": ["HK", "SG"]})).await,
         200

@@ -1,10 +1,10 @@
 //! Permissions in LiveKit's server API. Its SDKs are tested in the share `livekit`.
 
-use longspan_tests::eventually;
+use longspan_tests::{eventually, process::Process};
 
 use super::*;
 use crate::{
-    kit::{media, process::Process},
+    kit::media,
     system::recording::{items, run, text},
 };
 
@@ -33,7 +33,7 @@ impl Class {
             school,
             backbone,
         };
-        eventually("the teacher publishes", BOUND, async || {
+        eventually("the teacher publishes", async || {
             class.call(&class.admin(None), "GetParticipant").await == 200
         })
         .await;
@@ -130,7 +130,7 @@ async fn permissions_end_with_a_class_that_ends_by_itself_and_a_ban_does_not() {
     );
 
     class.teacher = None;
-    eventually("the class ends", BOUND, async || {
+    eventually("the class ends", async || {
         let events = class.school.api.get("/rooms/math/events").await;
         items(&events["events"])
             .iter()

@@ -1,15 +1,18 @@
 //! `longspan room why` after real faults, and what else comes of the nodes' records.
 
-use std::io::Write;
+use std::{io::Write, time::Duration};
 
 use axum::{Router, http::HeaderMap, routing::post};
-use longspan_tests::eventually;
+use bytes::Bytes;
+use longspan_tests::{
+    eventually, http,
+    process::{Process, signal},
+};
 
 use super::*;
 use crate::kit::{
     flv::{Recording, Viewer},
     media::ffmpeg,
-    process::{Process, signal},
 };
 
 /// Much longer than a busy machine interrupts a stream.
@@ -56,9 +59,7 @@ impl Lesson {
         );
         let (http, token) = (backbone.region("sg").http, school.student("math", "anna"));
         let url = format!("{http}/live/math/camera.flv?token={token}");
-        let anna = eventually("the stream", BOUND, async || Viewer::open(&url).await.ok())
-            .await
-            .record();
+        let anna = Viewer::once_live(&url).await.record();
         let lesson = Lesson {
             backbone,
             school,
@@ -72,13 +73,7 @@ impl Lesson {
     async fn plays(&self) {
         let before = self.anna.pictures().len();
         let plays = async || (self.anna.pictures().len() > before + 30).then_some(());
-        eventually("anna gets video", BOUND, plays).await;
-    }
-
-    fn run(&self, command: &str) -> String {
-        let (code, out, errors) = self.backbone.run(&command.split(' ').collect::<Vec<_>>());
-        assert_eq!(code, 0, "{command}: {errors}");
-        out
+        eventually("anna gets video", plays).await;
     }
 
     /// Waits until anna's diagnosis of the time since `from_ms` is accepted.
@@ -87,7 +82,7 @@ impl Lesson {
             "/rooms/math/why?member=anna&window_ms=200000&at_ms={}",
             from_ms + 100_000
         );
-        eventually("the diagnosis", BOUND, async || {
+        eventually("the diagnosis", async || {
             let why = self.school.api.get(&path).await;
             println!("{}", why["summary"]);
             accepts(&why).then_some(why)
@@ -105,11 +100,13 @@ impl Lesson {
         };
         let lab = async |verb: &str, regions: &[&str]| {
             for region in regions {
-                self.run(&format!("lab link {verb} hk {region}"));
+                self.backbone
+                    .run_line(&format!("lab link {verb} hk {region}"));
             }
             tokio::time::sleep(FAULT).await;
             for region in regions {
-                self.run(&format!("lab link restore hk {region}"));
+                self.backbone
+                    .run_line(&format!("lab link restore hk {region}"));
             }
         };
         match cause {
@@ -175,15 +172,16 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
         }
         lesson.diagnose(cause).await;
     }
-    let report = lesson.run("room why math --tenant north");
+    let report = lesson.backbone.run_line("room why math --tenant north");
     assert!(
         report.starts_with("Video was interrupted for 1 of 1 viewers"),
         "{report}"
     );
-    eventually("the service level", BOUND, async || {
-        let status: Value = serde_json::from_str(&lesson.run("status -o json")).unwrap();
+    eventually("the service level", async || {
+        let status: Value =
+            serde_json::from_str(&lesson.backbone.run_line("status -o json")).unwrap();
         let is_measured = |kind: &str| status["on_time"][kind].as_f64() > Some(0.0);
-        (is_measured("audio") && is_measured("video")).then_some(())
+        is_measured("audio") && is_measured("video")
     })
     .await;
     let admin = Api::admin(&lesson.backbone);
@@ -191,7 +189,7 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
     assert_eq!(foreign.get("/rooms/math/why").await["cause"], "no_records");
 
     let has = |body: &[u8], text: &str| body.windows(text.len()).any(|it| it == text.as_bytes());
-    let session = eventually("anna's session at the collector", BOUND, async || {
+    let session = eventually("anna's session at the collector", async || {
         std::iter::from_fn(|| exported.try_recv().ok()).find(|(_, body)| has(body, "anna"))
     });
     let (headers, body) = session.await;
@@ -199,9 +197,11 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
     assert_eq!(headers["authorization"], "Basic eDp5");
     assert!(has(&body, "127.0.0.0/24") && !has(&body, "127.0.0.1"));
 
-    lesson.run("link cost hk-relay-1 sg-relay-1 --add 5ms --reason maintenance");
-    lesson.run("lab node kill hk-relay-1");
-    eventually("the link's history", BOUND, async || {
+    lesson
+        .backbone
+        .run_line("link cost hk-relay-1 sg-relay-1 --add 5ms --reason maintenance");
+    lesson.backbone.run_line("lab node kill hk-relay-1");
+    eventually("the link's history", async || {
         let history = admin.get("/links/hk-relay-1/sg-relay-1/history").await;
         let marks = history["marks"].as_array().unwrap();
         let has_marks = ["change", "down"]
@@ -210,7 +210,9 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
         has_marks && history["points"][0]["rtt_ms"].is_number()
     })
     .await;
-    let report = lesson.run("room why math --tenant north --member anna");
+    let report = lesson
+        .backbone
+        .run_line("room why math --tenant north --member anna");
     assert!(
         report.contains("records are missing:\n  hk-relay-1: "),
         "{report}"
@@ -219,11 +221,9 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
     let backbone = lesson
         .backbone
         .start_again(&["--no-sample", "--regions", "hk,sg,jp-tokyo"]);
-    eventually("the events of the leader before", BOUND, async || {
+    eventually("the events of the leader before", async || {
         let events = backbone.run(&["events", "--type", "link_down"]).1;
-        events
-            .contains("from hk-relay-1 to sg-relay-1")
-            .then_some(())
+        events.contains("from hk-relay-1 to sg-relay-1")
     })
     .await;
 }
@@ -251,11 +251,7 @@ async fn a_full_disk_loses_records_says_so_and_disturbs_no_class() {
     ))
     .await
     .unwrap();
-    let lost = http::metric(
-        &String::from_utf8_lossy(&metrics.body),
-        "longspan_records_lost_total",
-        &[],
-    );
+    let lost = http::metric(&metrics.text(), "longspan_records_lost_total", &[]);
     assert!(lost > Some(0.0), "{lost:?}");
     lesson.plays().await;
     std::fs::remove_file(filler).unwrap();

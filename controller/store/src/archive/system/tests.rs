@@ -1,7 +1,7 @@
 //! The archive over a real store and a real PostgreSQL, with the time as an argument.
 
 use futures_util::FutureExt;
-use longspan_tests::postgres::Postgres;
+use longspan_tests::{eventually, postgres::Postgres};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -633,12 +633,7 @@ async fn a_server_that_accepts_and_never_answers_is_passed_over() {
         .replacen('@', &format!("@{},", silent.local_addr().unwrap()), 1);
     let database = Database::new(&url, "ours", false, || Err("no TLS".into())).unwrap();
     let is_prepared = async || database.prepare().await.is_ok();
-    longspan_tests::eventually(
-        "the second server",
-        std::time::Duration::from_secs(60),
-        is_prepared,
-    )
-    .await;
+    eventually("the second server", is_prepared).await;
     assert_eq!(rows(&postgres, "true"), 0);
 }
 

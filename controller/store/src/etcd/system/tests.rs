@@ -14,7 +14,9 @@ use tempfile::TempDir;
 use crate::etcd::{Access, Etcd, EtcdConfig, Fault, Pem};
 use crate::{Error, Store, Txn, Write, test_etcd};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A client recovers, or reports why it cannot, within a few calls.
+const RECOVERY_DEADLINE: Duration = CALL_TIMEOUT.saturating_mul(4);
 const PREFIX: &str = "/school";
 
 /// An operator's certificates, in files for etcd.
@@ -116,7 +118,9 @@ async fn open(endpoint: &str, access: Access) -> Etcd {
         access: Arc::new(move || Ok(access.clone())),
         ..EtcdConfig::open_to_all(vec![endpoint.into()])
     };
-    Etcd::open(config, TIMEOUT).await.expect("valid settings")
+    Etcd::open(config, CALL_TIMEOUT)
+        .await
+        .expect("valid settings")
 }
 
 fn put(key: &str, value: &str) -> Txn {
@@ -159,7 +163,7 @@ async fn certificates_users_and_a_prefix_open_it() {
         store.grant(7, Duration::from_secs(60)).await.unwrap();
         store.keep_alive(7).await.unwrap();
         let second = store.commit(put(KEY, "2")).await.unwrap();
-        let batch = tokio::time::timeout(4 * TIMEOUT, watch.next()).await;
+        let batch = tokio::time::timeout(RECOVERY_DEADLINE, watch.next()).await;
         assert_eq!(batch.expect("in time").unwrap().revision, second);
         store.revoke(7).await.unwrap();
 
@@ -185,7 +189,7 @@ async fn replaced_certificates_and_passwords_need_no_restart() {
         access: Arc::new(move || Ok(read.lock().unwrap().clone())),
         ..EtcdConfig::open_to_all(vec![server.endpoint()])
     };
-    let store = Etcd::open(config, TIMEOUT).await.unwrap();
+    let store = Etcd::open(config, CALL_TIMEOUT).await.unwrap();
     store.commit(put(KEY, "1")).await.unwrap();
 
     root.auth_client()
@@ -219,7 +223,7 @@ async fn replaced_certificates_and_passwords_need_no_restart() {
     };
     let begun = std::time::Instant::now();
     while let Err(why) = store.commit(put(KEY, "3")).await {
-        assert!(begun.elapsed() < 4 * TIMEOUT, "{why}");
+        assert!(begun.elapsed() < RECOVERY_DEADLINE, "{why}");
     }
 }
 

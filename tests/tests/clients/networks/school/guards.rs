@@ -13,10 +13,10 @@ use longspan_relay::{
     node::{CallError, CallOpen, CallStatus, ClaimError, Config, Node, Verb},
     tls::Identity,
 };
-use longspan_tests::eventually;
+use longspan_tests::{eventually, within};
 
-use super::{BACKBONE, BOUND, World, token};
-use crate::relay::world::{Running, id, next, soon, track};
+use super::{BACKBONE, World, token};
+use crate::relay::world::{Running, id, next, track};
 
 fn contents(path: &Path) -> String {
     match fs::read_dir(path) {
@@ -54,10 +54,10 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
     let node = &running.handle;
     let mut queries = node.queries();
     node.set_load(Default::default());
-    eventually("it is attached", BOUND, async || node.ready().is_ok()).await;
+    eventually("it is attached", async || node.ready().is_ok()).await;
 
     // Nothing that signs.
-    let keyring = eventually("its keys", BOUND, async || keys.keyring.borrow().clone()).await;
+    let keyring = eventually("its keys", async || keys.keyring.borrow().clone()).await;
     assert_eq!(*keyring, Keyring::default());
     assert_eq!(
         controller::refresh_keys(node).await.unwrap(),
@@ -65,7 +65,7 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
     );
     assert_eq!(*keys.file.borrow(), None);
     let loads = loop {
-        match soon("the loads", queries.recv()).await.unwrap().request {
+        match within("the loads", queries.recv()).await.unwrap().request {
             Request::Loads(loads) => break loads,
             Request::Jobs(_) => panic!("it is sent jobs"),
             _ => {}
@@ -79,10 +79,7 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
     });
     let foreign = node.watch_room(south.clone());
     let own = node.watch_room(north.clone());
-    eventually("its own room", BOUND, async || {
-        own.state().borrow().is_some()
-    })
-    .await;
+    eventually("its own room", async || own.state().borrow().is_some()).await;
 
     let refused = |result: Result<(), ClaimError>| {
         assert!(
@@ -150,7 +147,7 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
             ticket: Default::default(),
             group: 1,
         };
-        match soon("the answer", node.call(&id("relay"), open)).await {
+        match within("the answer", node.call(&id("relay"), open)).await {
             Err(CallError::Refused {
                 status: CallStatus::Forbidden,
                 message,

@@ -7,23 +7,24 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::atomic::{AtomicUsize, Ordering},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use futures_util::{SinkExt, StreamExt, future::join_all};
-use jsonwebtoken::{EncodingKey, Header};
-use longspan_tests::eventually;
+use longspan_tests::{
+    eventually, http,
+    process::{Process, stdout_of},
+    within,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_tungstenite::{connect_async, tungstenite::Message};
 
-use self::network::{BACKBONE, Host, PUBLIC, SCHOOL, output};
+use self::network::{BACKBONE, Host, PUBLIC, SCHOOL};
 use crate::{
     clients::chromium::Page,
-    kit::{command::longspan, flv::Viewer, http, media, process::Process},
+    kit::{command::longspan, flv::Viewer, media},
 };
-
-const BOUND: Duration = Duration::from_secs(60);
 
 /// A controller, a relay and a public edge on the internet, with a lesson of each of two tenants.
 struct World {
@@ -46,7 +47,7 @@ impl World {
         };
         encode(&world.path("clip.flv"));
         let mut init = longspan(&["init", "--advertise", BACKBONE, "--data-dir"]);
-        output(&mut world.backbone.enter(init.arg(world.path("controller"))));
+        stdout_of(&mut world.backbone.enter(init.arg(world.path("controller"))));
         world.spawn(&world.role("controller", "controller"));
         let leads = async || {
             world
@@ -54,23 +55,23 @@ impl World {
                 .output()
                 .is_ok_and(|it| it.status.success())
         };
-        eventually("the controller leads", BOUND, leads).await;
+        eventually("the controller leads", leads).await;
         for role in ["relay", "edge"] {
-            output(
+            stdout_of(
                 &mut world
                     .backbone
                     .enter(&world.join(role, &format!("--role {role}"))),
             );
             world.spawn(&world.role(role, role));
             let is_up = async || world.run(&format!("node show {role}"))["up"] == true;
-            eventually(role, BOUND, is_up).await;
+            eventually(role, is_up).await;
         }
         [world.north, world.south] = ["north", "south"].map(|tenant| {
             world.run(&format!("tenant create {tenant}"));
             world.run(&format!("key create --tenant {tenant}"))
         });
         let is_up = async || http::get(&url(BACKBONE, "/go/ping")).await.is_ok();
-        eventually("the public edge", BOUND, is_up).await;
+        eventually("the public edge", is_up).await;
         for key in [world.north.clone(), world.south.clone()] {
             world.spawn(&publisher(
                 &world.path("clip.flv"),
@@ -107,7 +108,7 @@ impl World {
     }
 
     fn run(&self, line: &str) -> Value {
-        serde_json::from_str(&output(&mut self.operator(line))).expect("JSON")
+        serde_json::from_str(&stdout_of(&mut self.operator(line))).expect("JSON")
     }
 
     fn join(&self, machine: &str, options: &str) -> Command {
@@ -123,7 +124,7 @@ impl World {
     /// Starts the school's edge, and waits until its students are sent to it.
     async fn start_school(&self) -> Process {
         let edge = Process::spawn("the school's edge", &mut self.role("edge", "school"));
-        eventually("students are sent to their edge", BOUND, async || {
+        eventually("students are sent to their edge", async || {
             let plays = Viewer::open(&lesson(SCHOOL, &token(&self.north, "first"))).await;
             plays.is_ok() && best_edges(&self.north).await == ["school", "edge"]
         })
@@ -142,14 +143,13 @@ fn lesson(host: &str, token: &str) -> String {
 
 fn token(key: &Value, identity: &str) -> String {
     let claims = json!({"iss": key["id"], "sub": identity, "exp": u32::MAX, "video": {"room": "math", "roomJoin": true}});
-    let secret = EncodingKey::from_secret(key["secret"].as_str().expect("a secret").as_bytes());
-    jsonwebtoken::encode(&Header::default(), &claims, &secret).expect("a token")
+    longspan_tests::token::sign(None, key["secret"].as_str().expect("a secret"), &claims)
 }
 
 /// Two seconds at 1 Mbit/s. The sample lesson has a tenth of that, less than the requests of a class that joins.
 fn encode(clip: &Path) {
     let options = "-f lavfi -i testsrc2=size=640x360:rate=30 -t 2 -c:v libx264 -preset ultrafast -g 30 -b:v 1M";
-    output(media::ffmpeg().args(options.split(' ')).arg(clip));
+    stdout_of(media::ffmpeg().args(options.split(' ')).arg(clip));
 }
 
 fn publisher(clip: &Path, host: &str, stream: &str, key: &Value) -> Command {
@@ -183,7 +183,9 @@ async fn best_edges(key: &Value) -> Vec<String> {
 /// Where the public edge redirects a player in the school.
 async fn redirect(key: &Value) -> String {
     let url = url(BACKBONE, "/go/live/math/teacher.flv");
-    let response = http::open(&url, Some(&token(key, "anna")))
+    let response = http::Request::new("GET", &url)
+        .bearer(Some(&token(key, "anna")))
+        .open()
         .await
         .expect("a redirect");
     response.headers()["location"]
@@ -202,7 +204,7 @@ async fn one_copy_crosses_the_uplink(key: &Value, transport: &str) {
         let mut viewer = Viewer::open(&url).await.expect("the lesson");
         let (admitted, mut bytes, mut frames) = (began.elapsed(), 0usize, 0usize);
         while done.load(Ordering::Relaxed) < students {
-            let tag = viewer.next(BOUND).await.expect("the lesson continues");
+            let tag = viewer.next().await.expect("the lesson continues");
             bytes += tag.body.len();
             frames += usize::from(tag.is_picture());
             done.fetch_add((tag.is_picture() && frames == 90).into(), Ordering::Relaxed);
@@ -245,15 +247,15 @@ async fn students_chat_and_publish(world: &World) {
                 .contains(&wanted)
             {}
         };
-        tokio::time::timeout(BOUND, answered).await.expect(answer);
+        within(answer, answered).await;
     }
     let _camera = Process::spawn(
         "a camera",
         &mut publisher(&world.path("clip.flv"), SCHOOL, "camera", &world.north),
     );
     let outside = lesson(BACKBONE, &token(&world.north, "ben")).replace("teacher", "camera");
-    let plays = async || Viewer::open(&outside).await.ok()?.next_video(BOUND).await;
-    eventually("the school's camera plays outside", BOUND, plays).await;
+    let plays = async || Viewer::open(&outside).await.ok()?.next_video().await;
+    eventually("the school's camera plays outside", plays).await;
 }
 
 async fn only_its_students_are_sent_to_it(world: &World) {
@@ -289,7 +291,7 @@ async fn plays_from(page: &mut Page, edge: &str) {
             .await
             == edge
     };
-    eventually(&format!("the page plays from {edge}"), BOUND, plays).await;
+    eventually(&format!("the page plays from {edge}"), plays).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -299,7 +301,7 @@ async fn a_school_gets_one_copy_and_nothing_of_other_tenants() {
     }
     let (router, backbone) = network::connect().await;
     let world = World::start(backbone).await;
-    output(&mut world.join(
+    stdout_of(&mut world.join(
         "school",
         &format!("--role edge --tenant north --serves {PUBLIC}"),
     ));
@@ -322,7 +324,7 @@ async fn a_school_gets_one_copy_and_nothing_of_other_tenants() {
             .await
             .starts_with(&url(BACKBONE, "/"))
     };
-    eventually("players are sent to the public edge", BOUND, is_public).await;
+    eventually("players are sent to the public edge", is_public).await;
 
     guards::its_files_hold_no_secret(&world);
     guards::its_certificate_opens_no_other_tenant(&world).await;
@@ -344,7 +346,7 @@ async fn a_school_gets_one_copy_and_nothing_of_other_tenants() {
             .await
             .is_err_and(|it| it.starts_with("401"))
     };
-    eventually("a token of a revoked key is refused", BOUND, is_refused).await;
+    eventually("a token of a revoked key is refused", is_refused).await;
 
     let refused = world
         .operator("tenant rm north --force")

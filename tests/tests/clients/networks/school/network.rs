@@ -1,10 +1,11 @@
 //! A school behind a NAT router, and the internet, as three network namespaces. The test's own process is in the school.
 
-use std::{env, fs, process::Command, time::Duration};
+use std::{env, fs, process::Command};
 
-use longspan_tests::eventually;
-
-use crate::kit::process::Process;
+use longspan_tests::{
+    eventually,
+    process::{Process, stdout_of},
+};
 
 /// The backbone's machine.
 pub const BACKBONE: &str = "203.0.113.1";
@@ -22,7 +23,7 @@ impl Host {
         let holder = Process::spawn("a host", holder.args(["--net", "sleep", "infinity"]));
         let namespace = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
         let is_apart = async || namespace(&holder.id().to_string()) != namespace("self");
-        eventually("a namespace", Duration::from_secs(30), is_apart).await;
+        eventually("a namespace", is_apart).await;
         Host(holder)
     }
 
@@ -39,14 +40,14 @@ impl Host {
 
     /// Runs a script on it, and returns its output.
     pub fn run(&self, script: &str) -> String {
-        output(&mut self.enter(&shell(script)))
+        stdout_of(&mut self.enter(&shell(script)))
     }
 }
 
 /// Returns the router and the backbone's machine, which has no route into the school.
 pub async fn connect() -> (Host, Host) {
     let (router, backbone) = (Host::new().await, Host::new().await);
-    output(&mut shell(&format!(
+    stdout_of(&mut shell(&format!(
         "ip link add name uplink type veth peer name lan netns {}
          ip address add {SCHOOL}/24 dev uplink && ip link set uplink up
          ip route add default via 198.51.100.1",
@@ -83,12 +84,4 @@ fn shell(script: &str) -> Command {
     let path = "PATH=$PATH:/usr/sbin:/sbin";
     command.args(["-ec", &format!("{path}\n{script}")]);
     command
-}
-
-/// The output of a command that must succeed.
-pub fn output(command: &mut Command) -> String {
-    let ran = command.output().expect("it runs");
-    let error = String::from_utf8_lossy(&ran.stderr);
-    assert!(ran.status.success(), "{command:?}: {error}");
-    String::from_utf8_lossy(&ran.stdout).into_owned()
 }

@@ -3,17 +3,16 @@
 use std::{iter, sync::Arc};
 
 use bytes::Buf;
-use longspan_proto::time::Time;
-
-use super::{Cutter, Segment};
-use crate::{
+use longspan_media::{
     AudioCodec, Kind, VideoSource,
     fmp4::Movie,
-    irregular::{
-        origin::{Sent, publish},
-        playback::{Output, Playback},
-        source::{Source, VIDEO_CONFIGS, sources},
-    },
+    recording::{Cutter, Segment},
+};
+use longspan_proto::time::Time;
+use longspan_tests::irregular::{
+    origin::{Sent, publish},
+    playback::{Output, Playback},
+    source::{Source, VIDEO_CONFIGS, sources},
 };
 
 #[test]

@@ -3,25 +3,26 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use longspan_media::{
+    AudioCodec, Catalog, Kind, TrackEvent, VideoSource,
+    hls::{
+        AUDIO_ONLY, Backfill, Name, PlaylistOptions, Segmenter, SegmenterOutput, Window,
+        audio_variant, multivariant, other_playlists, with_subtitles,
+    },
+};
 use longspan_proto::{
     ids::{Generation, Track},
     time::Time,
 };
-use longspan_tests::hls::{Versions, check_presentation};
-use proptest::prelude::*;
-
-use super::{
-    AUDIO_ONLY, Backfill, PlaylistOptions, Segmenter, SegmenterOutput, Window, audio_variant,
-    multivariant, other_playlists, with_subtitles,
-};
-use crate::{
-    AudioCodec, Catalog, Kind, TrackEvent, VideoSource,
+use longspan_tests::{
+    hls::{Versions, check_presentation},
     irregular::{
         origin::{Sent, publish},
         playback::{Output, Playback},
         source::{Source, VIDEO_CONFIGS, sources},
     },
 };
+use proptest::prelude::*;
 
 /// Checks the playlists of an edge that receives the stream from this group on. Returns the media of its segments.
 fn watch(sent: &[(u64, Sent)], from_group: u64) -> BTreeMap<u64, (u64, Bytes)> {
@@ -129,10 +130,17 @@ proptest! {
         let window = from_caches(&catalog, &events);
         prop_assert!(window.is_startable());
         prop_assert_eq!(window.playlist(), in_order.playlist());
-        for entry in in_order.listed() {
-            prop_assert_eq!(window.get(&entry.name()), in_order.get(&entry.name()));
+        for name in listed(&in_order) {
+            prop_assert_eq!(window.get(&name), in_order.get(&name));
         }
     }
+}
+
+/// The segments of its playlist.
+fn listed(window: &Window) -> Vec<Name> {
+    let playlist = window.playlist().expect("a playlist");
+    let uris = playlist.lines().filter(|line| !line.starts_with('#'));
+    uris.map(|uri| Name::parse(uri).expect(uri)).collect()
 }
 
 #[test]
@@ -141,8 +149,8 @@ fn a_cached_group_of_audio_may_follow_the_next_one() {
     let in_order = from_caches(&catalog, &events);
     events.sort_by_key(|(kind, event)| (*kind, event.group()) == (Kind::Audio, 2));
     let window = from_caches(&catalog, &events);
-    for entry in in_order.listed() {
-        assert!(window.get(&entry.name()) == in_order.get(&entry.name()));
+    for name in listed(&in_order) {
+        assert!(window.get(&name) == in_order.get(&name));
     }
 }
 

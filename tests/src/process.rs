@@ -1,10 +1,15 @@
 //! Child processes that cannot outlive their test.
 
 use std::{
+    io::{BufRead, BufReader, Read},
     os::unix::process::CommandExt,
     process::{Child, Command, ExitStatus, Stdio},
+    sync::mpsc::{Receiver, channel},
+    thread,
     time::{Duration, Instant},
 };
+
+use crate::TIMEOUT;
 
 /// How long a group that was told to end may take, before it is killed.
 const FAREWELL: Duration = Duration::from_secs(5);
@@ -53,19 +58,22 @@ impl Process {
     }
 
     /// Waits for its end.
-    pub fn wait(&mut self, bound: Duration) -> ExitStatus {
-        let deadline = Instant::now() + bound;
-        loop {
-            if let Some(status) = self.child.try_wait().expect("waitable") {
-                return status;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "not within {bound:?}: the end of {}",
-                self.name
-            );
-            std::thread::park_timeout(Duration::from_millis(20));
+    pub fn wait(&mut self) -> ExitStatus {
+        self.wait_within(TIMEOUT)
+    }
+
+    /// The same with a deadline that the test asserts.
+    pub fn wait_within(&mut self, bound: Duration) -> ExitStatus {
+        let status = self.try_wait(bound);
+        status.unwrap_or_else(|| panic!("not within {bound:?}: the end of {}", self.name))
+    }
+
+    fn try_wait(&mut self, bound: Duration) -> Option<ExitStatus> {
+        let began = Instant::now();
+        while self.is_running() && began.elapsed() < bound {
+            thread::park_timeout(Duration::from_millis(20));
         }
+        self.child.try_wait().expect("waitable")
     }
 
     /// Whether it runs still.
@@ -85,6 +93,7 @@ impl Drop for Process {
 }
 
 impl Process {
+    /// Ends its whole process group.
     pub fn end_group(&mut self) {
         let group = format!("-{}", self.child.id());
         let tell = |signal: &str| {
@@ -94,10 +103,7 @@ impl Process {
             let _ = kill.stderr(Stdio::null()).status();
         };
         tell("TERM");
-        let deadline = Instant::now() + FAREWELL;
-        while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
-            std::thread::park_timeout(Duration::from_millis(20));
-        }
+        self.try_wait(FAREWELL);
         tell("KILL");
     }
 }
@@ -118,4 +124,45 @@ pub fn resident(pid: u32) -> u64 {
     let line = status.lines().find_map(|l| l.strip_prefix("VmRSS:"));
     let kb = line.expect("VmRSS").trim().trim_end_matches(" kB");
     kb.parse::<u64>().expect("a number") << 10
+}
+
+/// The lines of a pipe, which a thread reads.
+pub fn lines(from: impl Read + Send + 'static) -> Receiver<String> {
+    let (send, receive) = channel();
+    thread::spawn(move || {
+        for line in BufReader::new(from).lines().map_while(Result::ok) {
+            if send.send(line).is_err() {
+                return;
+            }
+        }
+    });
+    receive
+}
+
+/// Runs a command to its end. Returns its exit code (-1 after a signal), standard output and standard error.
+pub fn run(command: &mut Command) -> (i32, String, String) {
+    let output = command.output();
+    let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let code = output.status.code().unwrap_or(-1);
+    (code, text(&output.stdout), text(&output.stderr))
+}
+
+/// The standard output of a command that must succeed.
+#[track_caller]
+pub fn stdout_of(command: &mut Command) -> String {
+    let (code, output, errors) = run(command);
+    assert_eq!(code, 0, "{command:?}: {output}{errors}");
+    output
+}
+
+/// Whether a process still runs.
+pub fn is_alive(pid: u32) -> bool {
+    // A zombie that nobody reaped yet is gone all the same.
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
+        !stat
+            .rsplit(") ")
+            .next()
+            .is_some_and(|rest| rest.starts_with('Z'))
+    })
 }

@@ -23,8 +23,11 @@ const CACHED_AUDIO: u64 = 200_000;
 /// Decides what a player tolerates.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Output {
+    /// Segments of a recording.
     Recording,
+    /// Live HLS.
     Hls,
+    /// Fragmented MP4 over HTTP.
     LiveMp4,
     /// Also RTMP. Frames have no durations, and players fill gaps in the audio.
     Flv,
@@ -41,10 +44,12 @@ pub struct Playback(pub [Vec<Played>; 2]);
 pub struct Played {
     /// Empty in a format without durations, where a frame lasts until the next one.
     pub span: Range<u64>,
+    /// When the source captured it; `None` if the edge inserted it.
     pub captured: Option<u64>,
 }
 
 impl Playback {
+    /// Adds a frame.
     pub fn push(&mut self, kind: Kind, span: Range<u64>, data: &[u8]) {
         let captured = capture_time(data);
         self.0[kind as usize].push(Played { span, captured });

@@ -23,8 +23,11 @@ const AAC_CONFIG: &[u8] = &[0x11, 0x90];
 
 /// A publisher: a browser if its audio is Opus, and otherwise an RTMP encoder.
 pub struct Source {
+    /// What it was generated from.
     pub seed: u64,
+    /// Its kind of video.
     pub video: VideoSource,
+    /// Its audio codec.
     pub audio: AudioCodec,
     /// With the times at which they reach the edge.
     pub packets: Vec<(u64, Packet)>,
@@ -127,6 +130,7 @@ impl Source {
         self.send(arrival, time, codec, frame(config.is_some(), &header, time));
     }
 
+    /// Adds an audio frame.
     pub fn send_audio(&mut self, arrival: u64, time: u64) {
         // In Opus: one frame of 20 ms.
         self.send(
@@ -225,7 +229,6 @@ impl Random {
 }
 
 /// The sources of the seeds `0..64`, or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
-#[cfg(test)]
 pub fn sources(audio: AudioCodec) -> impl Iterator<Item = Source> {
     let seeds = std::env::var("LONGSPAN_TEST_SOURCES").unwrap_or("0..64".into());
     let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));

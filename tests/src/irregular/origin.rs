@@ -11,7 +11,9 @@ use super::source::{Source, TICK};
 
 /// What crosses the backbone.
 pub enum Sent {
+    /// A new catalog.
     Catalog(Arc<Catalog>),
+    /// An event of the video or the audio track.
     Track(Kind, TrackEvent),
     /// Time passes, so that a viewer's edge can run its timers.
     Nothing,
