@@ -17,8 +17,10 @@ async fn a_relay_is_drained_and_its_viewers_continue() {
     let url = format!("{}/live/class/teacher.flv", backbone.region("sg").http);
     let near = format!("{}/live/class/teacher.flv", hk.http);
     let _publisher = media::publish(&format!("{}/live/class/teacher", from.rtmp), None);
-    let open = async |url: &str| Viewer::once_live(url).await;
-    let (mut viewer, mut in_hk) = (open(&url).await, open(&near).await);
+    let (mut viewer, mut in_hk) = (
+        Viewer::once_live(&url).await,
+        Viewer::once_live(&near).await,
+    );
     runs_on(&mut viewer, 3_000).await;
     runs_on(&mut in_hk, 1_000).await;
 

@@ -32,12 +32,8 @@ impl School {
             app_token: String::new(),
             key: Value::Null,
         };
-        school
-            .backbone
-            .run_line("tenant create school --rooms 5 --messages 500");
-        let token = school
-            .backbone
-            .run_line("api-token create backend --role app --tenant school");
+        school.admin("tenant create school --rooms 5 --messages 500");
+        let token = school.admin("api-token create backend --role app --tenant school");
         school.app_token = token.trim().to_owned();
         school.key = school.json("key create");
         school
@@ -49,6 +45,10 @@ impl School {
 
     fn key(&self, field: &str) -> &str {
         self.key[field].as_str().expect("text")
+    }
+
+    fn admin(&self, line: &str) -> String {
+        self.backbone.run_line(line)
     }
 
     /// Runs a command with only the `app` token. Returns its exit code, and stdout followed by stderr.
@@ -111,9 +111,7 @@ fn assert_has(out: &str, words: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_app_token_controls_its_rooms_and_nothing_else() {
     let school = School::start();
-    school
-        .backbone
-        .run_line("tenant set school --viewers 9 --unlimited rooms");
+    school.admin("tenant set school --viewers 9 --unlimited rooms");
     let tenant = school.app("tenant show school");
     assert_has(&tenant, "Retained messages: 500");
     assert_has(
@@ -121,10 +119,7 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
         "rooms 0 unlimited publishers 0 unlimited viewers 0 9",
     );
     assert_eq!(school.json("tenant ls").as_array().map(Vec::len), Some(1));
-    assert_has(
-        &school.backbone.run_line("api-token ls"),
-        "backend app school",
-    );
+    assert_has(&school.admin("api-token ls"), "backend app school");
 
     school.app("room create art");
     school.app("room create math --max-participants 30 --end-when-empty 5m --metadata \x1b[2J");
@@ -160,7 +155,7 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
     school.app("room end math");
     assert_eq!(school.refusal(&token).await, "room_ended");
     assert_has(&school.app("room show math"), "State: ended");
-    let audit = school.backbone.run_line("audit ls");
+    let audit = school.admin("audit ls");
     assert!(
         audit.contains("token:backend") && !audit.contains('\x1b'),
         "{audit}"
@@ -177,9 +172,7 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
     school.app(&format!("key revoke {}", school.key("id")));
     assert_eq!(school.refusal(&token).await, "token_invalid");
 
-    school
-        .backbone
-        .run_line("key create --tenant school --id old");
+    school.admin("key create --tenant school --id old");
     for line in [
         "key bind old --tenant school",
         "room end math --tenant default",
@@ -190,13 +183,13 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
         assert_eq!(code, Some(4), "{line}: {out}");
     }
     // Binding is idempotent, and never moves a key to another tenant.
-    school.backbone.run_line("key bind old --tenant school");
+    school.admin("key bind old --tenant school");
     let rebind = ["key", "bind", "old", "--tenant", "default"];
     assert_eq!(school.backbone.run(&rebind).0, 4);
     assert_has(&school.app("key ls --tenant school"), "old school secret");
-    school.backbone.run_line("api-token revoke backend");
+    school.admin("api-token revoke backend");
     assert_eq!(school.try_app("room ls").0, Some(4));
-    school.backbone.run_line("tenant rm school --force");
+    school.admin("tenant rm school --force");
     assert_eq!(school.backbone.run(&["tenant", "show", "school"]).0, 3);
 }
 

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use longspan_tests::eventually_within;
+use longspan_tests::eventually;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -107,15 +107,11 @@ impl Class {
     ) -> Class {
         let url = format!("{}/live/{room}/teacher", backbone.region("cn-beijing").rtmp);
         let encoder = Encoder::start(url, material.clone(), scene).await;
-        eventually_within(
-            RECOVERY_DEADLINE,
-            "the stream is known at the far edge",
-            async || {
-                let told = backbone.room("sg", room).await;
-                let streams = told["streams"].as_array()?;
-                (!streams.is_empty()).then_some(())
-            },
-        )
+        eventually("the stream is known at the far edge", async || {
+            let told = backbone.room("sg", room).await;
+            let streams = told["streams"].as_array()?;
+            (!streams.is_empty()).then_some(())
+        })
         .await;
         let http = backbone.region("sg").http;
         let browser = Browser::start().await;
