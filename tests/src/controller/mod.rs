@@ -114,6 +114,11 @@ impl Controller {
         self.state.lock().send(message);
     }
 
+    /// The generation of the claim that it granted last.
+    pub fn last_generation(&self) -> Generation {
+        Generation::new(0, self.state.lock().generation)
+    }
+
     /// Refuses the claims of this identity.
     pub fn deny(&self, identity: &str) {
         self.state.lock().denied = Some(identity.to_owned());

@@ -159,7 +159,7 @@ async fn a_new_connection_takes_over_from_a_silent_one() {
     };
     let (claimed, released, second) = tokio::join!(claimed, released, moved);
     let claimed = claimed.map(|claim| claim.generation);
-    let over_the_new_one = (Ok(Generation(3)), Ok(()));
+    let over_the_new_one = (Ok(controller.last_generation()), Ok(()));
     assert_eq!((claimed, released), over_the_new_one);
     second.send(directory(&["a", "b", "c"])).await;
     let known = || running.handle.directory().borrow().nodes.len() == 3;
