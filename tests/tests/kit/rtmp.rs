@@ -24,7 +24,7 @@ const CHUNK: usize = 4_096;
 /// The stream that createStream gives at our edges, and everywhere else.
 const STREAM: u32 = 1;
 /// How long an edge may take to accept a publisher.
-const BOUND: Duration = Duration::from_secs(20);
+const ACCEPT_DEADLINE: Duration = Duration::from_secs(20);
 
 /// A connection that publishes; dropping it breaks it off.
 pub struct Publisher {
@@ -37,8 +37,8 @@ pub struct Publisher {
 impl Publisher {
     /// Publishes at `rtmp://HOST:PORT/live/KEY`; the error says what it was told.
     pub async fn connect(url: &str) -> Result<Publisher, String> {
-        let accepted = tokio::time::timeout(BOUND, Publisher::negotiate(url)).await;
-        accepted.map_err(|_| format!("{url}: not accepted within {BOUND:?}"))?
+        let accepted = tokio::time::timeout(ACCEPT_DEADLINE, Publisher::negotiate(url)).await;
+        accepted.map_err(|_| format!("{url}: not accepted within {ACCEPT_DEADLINE:?}"))?
     }
 
     pub async fn negotiate(url: &str) -> Result<Publisher, String> {
