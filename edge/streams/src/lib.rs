@@ -14,9 +14,6 @@
 
 mod digests;
 pub mod hls;
-#[cfg(test)]
-#[path = "../../media/src/irregular/mod.rs"]
-mod irregular;
 mod key_frame;
 mod limits;
 pub mod metrics;

@@ -2,29 +2,20 @@
 
 use std::{path::Path, time::Duration};
 
+use longspan_tests::{TIMEOUT, eventually, within};
 use longspan_access::auth::Verb;
 use longspan_edge::Limits;
-use longspan_media::{
-    AudioCodec, Codec, Content, Kind, Packet, Sample,
-    flv::{Demuxer, Loop},
-};
-use longspan_proto::{
-    ids::{Generation, Room, RoomName, Stream, Tenant, Track, TrackId},
-    wire::Start,
-};
+use longspan_media::{AudioCodec, Codec, Content, Kind, Packet, Sample, flv::{Demuxer, Loop}};
+use longspan_proto::{ids::{Generation, Room, RoomName, Stream, Tenant, Track, TrackId}, wire::Start};
 use longspan_relay::{forward::LocalEvent, node::Subscription};
 use longspan_rooms::{Permit, Protocol};
 use longspan_streams::publish::{Options, Publisher};
 use opus::{Application, Channels, Decoder as OpusDecoder, Encoder as OpusEncoder};
 use serde_json::json;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{
-    backbone::{Backbone, PATIENCE},
-    client::{LESSON, get, get_once_there, publish, run, spawn},
-    webrtc::offer,
-};
+use super::{backbone::Backbone, client::{LESSON, get, get_once_there, publish, run, spawn}, webrtc::offer};
 
 /// The type of FLV tags with video.
 const VIDEO: u8 = 9;
@@ -43,7 +34,7 @@ fn stream() -> Stream {
 /// The next sample of a track, with the number of its group.
 async fn next_sample(track: &mut Subscription) -> Option<(u64, Sample)> {
     loop {
-        match timeout(PATIENCE, track.next()).await.expect("an event")? {
+        match within("an event", track.next()).await? {
             LocalEvent::Frame { group, frame, .. } => {
                 return Some((group, Sample::from_frame(Kind::Audio, &frame).unwrap()));
             }
@@ -62,17 +53,13 @@ async fn subscribe(edge: &Backbone, name: &str) -> (Subscription, (u64, Sample))
         track: Track::new(name).unwrap(),
         generation: Generation::new(0, 1),
     };
-    let published = async {
-        loop {
-            let mut track =
-                node.subscribe(id.clone(), node.id().clone(), Start::Latest, Duration::ZERO);
-            if let Some(first) = next_sample(&mut track).await {
-                return (track, first);
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(PATIENCE, published).await.expect("a sample")
+    eventually("a sample", async || {
+        let mut track =
+            node.subscribe(id.clone(), node.id().clone(), Start::Latest, Duration::ZERO);
+        let first = next_sample(&mut track).await?;
+        Some((track, first))
+    })
+    .await
 }
 
 /// The pitch of a tone in Hz, by how often it crosses zero.
@@ -264,7 +251,7 @@ async fn players_hear_browsers_that_send_opus() {
     {
         let file = folder.path().join(n.to_string());
         // Audio that a busy machine converts too late is replaced by silence, as it should be.
-        let deadline = Instant::now() + 2 * PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             listen(url, &file).await;
             let pitches = pitches(&file);

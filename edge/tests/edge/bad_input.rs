@@ -4,16 +4,9 @@ use std::time::Duration;
 
 use longspan_edge::{BindError, Config, Edge, Limits, auth};
 use serde_json::json;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use tokio::{io::{AsyncReadExt, AsyncWriteExt}, net::TcpStream, time::timeout};
 
-use super::{
-    backbone::{Backbone, PATIENCE, node_config},
-    client::{get, get_once_there, last_words, packets, publish, request},
-};
+use super::{backbone::{Backbone, CLOSE_DEADLINE, node_config}, client::{get, get_once_there, last_words, packets, publish, request}};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http_errors_name_the_reason() {
@@ -85,7 +78,7 @@ async fn is_closed_after(backbone: &Backbone, bytes: &[u8]) -> Vec<u8> {
     tcp.write_all(bytes).await.unwrap();
     let mut answer = vec![];
     // A reset counts as closed, too.
-    let _ = timeout(PATIENCE, tcp.read_to_end(&mut answer))
+    let _ = timeout(CLOSE_DEADLINE, tcp.read_to_end(&mut answer))
         .await
         .expect("the edge closes");
     answer

@@ -1,23 +1,21 @@
 //! A platform's backend on a running backbone: the commands for tenants and rooms, and `examples/backend`.
 
-use std::{fs, time::Duration};
+use std::fs;
 
-use futures_util::{SinkExt, StreamExt};
-use longspan_tests::eventually;
-use serde_json::{Value, json};
-use tokio_tungstenite::{
-    connect_async,
-    tungstenite::{Message, client::IntoClientRequest},
+use longspan_tests::{
+    eventually, http,
+    process::{Process, stdout_of},
 };
-use tokio_util::task::AbortOnDropHandle;
+use serde_json::{Value, json};
 
-use super::generated_client::{generate, python, stdout_of};
+use super::{
+    generated_client::{generate, python},
+    tenants::Socket,
+};
 use crate::{
-    kit::{backbone::Backbone, command::longspan, http, process::Process},
+    kit::{backbone::Backbone, command::longspan},
     structure::root,
 };
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A backbone with the tenant `school`, and all that the tenant's backend is given.
 struct School {
@@ -50,9 +48,7 @@ impl School {
     }
 
     fn admin(&self, line: &str) -> String {
-        let (code, out, errors) = self.backbone.run(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(code, 0, "{line}: {errors}");
-        out
+        self.backbone.run_line(line)
     }
 
     /// Runs a command with only the `app` token. Returns its exit code, and stdout followed by stderr.
@@ -93,34 +89,16 @@ impl School {
     }
 
     /// Joins the room's messages, and waits until the identity is listed. The returned task keeps the member there.
-    async fn join(&self, token: &str, identity: &str) -> AbortOnDropHandle<()> {
-        let edge = self.backbone.region("hk").http.replacen("http", "ws", 1);
-        let mut socket = eventually("the edge accepts members", PATIENCE, async || {
-            let url = format!("{edge}/rooms/math/messages?token={token}");
-            let mut request = url.into_client_request().expect("a URL");
-            let protocol = "longspan.v1+json".parse().expect("a header");
-            request
-                .headers_mut()
-                .insert("sec-websocket-protocol", protocol);
-            connect_async(request).await.ok().map(|(socket, _)| socket)
-        })
-        .await;
-        let hello = json!({"t": "hello", "session": "1".repeat(32)}).to_string();
-        socket.send(Message::text(hello)).await.expect("sent");
-        let welcome = socket.next().await.expect("a reply").expect("a message");
-        assert!(
-            welcome.to_string().contains(r#""t":"welcome""#),
-            "{welcome}"
-        );
-        // Reading answers the edge's pings; it disconnects a member that does not.
-        let reader = tokio::spawn(async move { while let Some(Ok(_)) = socket.next().await {} });
-        eventually("the participant is listed", PATIENCE, async || {
+    async fn join(&self, token: &str, identity: &str) -> Socket {
+        let edge = self.backbone.region("hk").http;
+        let socket = Socket::once_admitted(&edge, "math", token).await;
+        eventually("the participant is listed", async || {
             let all = self.json("participant ls math");
             let mut all = all["participants"].as_array()?.iter();
             all.any(|it| it["identity"] == identity).then_some(())
         })
         .await;
-        AbortOnDropHandle::new(reader)
+        socket
     }
 }
 
@@ -244,7 +222,7 @@ async fn the_example_runs_a_class() {
     let _receiver = Process::spawn("backend.py listen", example("listen").stdout(file));
     let printed = async |text: &str| {
         let check = async || fs::read_to_string(&log).ok().filter(|it| it.contains(text));
-        eventually(text, PATIENCE, check).await
+        eventually(text, check).await
     };
     printed("listening").await;
 

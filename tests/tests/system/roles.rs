@@ -5,22 +5,18 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::Request;
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-use jsonwebtoken::{EncodingKey, Header};
-use longspan_tests::eventually;
+use longspan_tests::{
+    eventually, http,
+    token::sign_with,
+    websocket::{self, WebSocket},
+};
 use serde_json::{Map, Value, json};
-use tokio::time::timeout;
 use tokio_tungstenite::connect_async;
 
 use crate::kit::backbone::Backbone;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The tenant that all requests are about. No response to another tenant may contain its name.
 const OWN: &str = "north";
@@ -211,7 +207,7 @@ async fn check_room_admins(world: &World, operation: &Operation, is_allowed: boo
         let call = operation.call(named);
         // An edge forwards for a room once the controller knows that it serves it.
         let what = format!("the edge forwards {id}");
-        eventually(&what, PATIENCE, async || {
+        eventually(&what, async || {
             Some(call.send(&world.edge, token).await).filter(|it| it.status < 502)
         })
         .await
@@ -322,23 +318,17 @@ impl World {
         let socket = connect_async(format!("{edge}/rooms/{ROOM}/messages?token={token}")).await;
         socket.expect("a join");
         let listed = async || self.create("list_classes").await["classes"].get(0).cloned();
-        eventually("a class", PATIENCE, listed).await
+        eventually("a class", listed).await
     }
 
     /// A user's token, signed with the key of `signer`.
     fn jwt(&self, signer: &str, tenant: &str, room: &str, is_admin: bool) -> String {
-        let key = |field: &str| self.keys[signer][field].as_str().expect("text");
-        let header = Header {
-            kid: Some(key("id").to_owned()),
-            ..Header::default()
-        };
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let claims = json!({
             "sub": "li", "exp": now.expect("after 1970").as_secs() + 3_600, "tenant": tenant,
             "video": { "room": room, "roomJoin": true, "roomAdmin": is_admin },
         });
-        let secret = EncodingKey::from_secret(key("secret").as_bytes());
-        jsonwebtoken::encode(&header, &claims, &secret).expect("a token")
+        sign_with(&self.keys[signer], &claims)
     }
 }
 
@@ -470,27 +460,16 @@ impl Call {
 
     async fn send(&self, base: &str, token: Option<&str>) -> Reply {
         let url = format!("{base}{}", self.path);
-        let mut request = Request::builder().method(self.method.as_str()).uri(url);
-        if let Some(token) = token {
-            request = request.header("authorization", format!("Bearer {token}"));
-        }
+        let request = http::Request::new(&self.method, &url).bearer(token);
         let body = matches!(&*self.method, "POST" | "PUT").then(|| self.body.to_string());
-        let request = request.body(Full::from(body.unwrap_or_default()));
-        let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
-        let exchange = async {
-            let response = client.request(request.expect("a request")).await;
-            let (head, body) = response.expect("a response").into_parts();
-            let body = match head.headers.get("content-type") {
-                Some(it) if it == "text/event-stream" => Bytes::new(),
-                _ => body.collect().await.expect("a body").to_bytes(),
-            };
-            Reply {
-                status: head.status.as_u16(),
-                body: String::from_utf8_lossy(&body).into_owned(),
-            }
+        let response = request.body(body.unwrap_or_default()).open().await;
+        let response = response.expect("a response");
+        let status = response.status().as_u16();
+        let body = match response.headers().get("content-type") {
+            Some(kind) if kind == "text/event-stream" => String::new(),
+            _ => http::Answer::read(response).await.unwrap().text().into(),
         };
-        let reply = timeout(PATIENCE, exchange).await;
-        reply.unwrap_or_else(|_| panic!("no response to {self:?}"))
+        Reply { status, body }
     }
 }
 
