@@ -1,6 +1,9 @@
-//! A client that publishes one stream, with the commands of OBS and ffmpeg. Pure.
+//! A client that publishes or plays one stream, with the commands of OBS and ffmpeg. Pure.
 //!
-//! Pass it the server's bytes, and after each call send what [`Client::output`] holds.
+//! Pass it the server's bytes, and after each call send what [`Client::output`] holds. [`Connection`] does that
+//! for tests and benchmarks.
+
+mod connection;
 
 use bytes::{Bytes, BytesMut};
 use longspan_media::{
@@ -9,6 +12,7 @@ use longspan_media::{
 };
 use longspan_proto::destination::Destination;
 
+pub use self::connection::Connection;
 use crate::{
     chunk::{self, Message},
     handshake::{self, Handshake},
@@ -46,16 +50,38 @@ pub enum Phase {
     Handshake,
     /// Until it has accepted the application, and created a message stream.
     Connect,
-    /// Until it has accepted the stream key.
+    /// Until it has accepted the stream key. A player stays in this phase.
     Publish,
     /// It takes media.
     Publishing,
+}
+
+/// What the server has sent.
+#[derive(Debug)]
+pub enum Received {
+    /// An `onStatus` or an error.
+    Status(Status),
+    /// Audio or video, as an FLV tag body.
+    Media(Kind, Bytes),
+}
+
+/// A status in the server's words, which may quote the stream key.
+#[derive(Debug, thiserror::Error)]
+#[error("{code}: {description}")]
+pub struct Status {
+    /// Such as `NetStream.Publish.Start`.
+    pub code: String,
+    /// A text for the user.
+    pub description: String,
+    /// The server has refused or ended the stream.
+    pub is_refusal: bool,
 }
 
 /// The state of a connection.
 #[derive(Debug)]
 pub struct Client {
     destination: Destination,
+    is_player: bool,
     phase: Phase,
     handshake: Handshake,
     reader: chunk::Reader,
@@ -66,16 +92,25 @@ pub struct Client {
 }
 
 impl Client {
-    /// For a new connection. `nonce` is a random number for the handshake.
+    /// A publisher on a new connection. `nonce` is a random number for the handshake.
     pub fn new(destination: Destination, nonce: u64) -> Client {
         Client {
             destination,
+            is_player: false,
             phase: Phase::Handshake,
             handshake: Handshake::after_hello(),
             reader: chunk::Reader::default(),
             acknowledgements: Acknowledgements::new(WINDOW),
             stream: 0,
             output: handshake::hello(nonce),
+        }
+    }
+
+    /// A player on a new connection.
+    pub fn player(source: Destination, nonce: u64) -> Client {
+        Client {
+            is_player: true,
+            ..Client::new(source, nonce)
         }
     }
 
@@ -91,6 +126,15 @@ impl Client {
 
     /// Takes bytes of the server. After an error, close the connection.
     pub fn receive(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.receive_with(bytes, &mut drop)
+    }
+
+    /// Like [`Client::receive`], and passes statuses and media to `received`.
+    pub fn receive_with(
+        &mut self,
+        bytes: &[u8],
+        received: &mut dyn FnMut(Received),
+    ) -> Result<(), Error> {
         if self.phase == Phase::Handshake {
             let (answer, rest) = self.handshake.receive(bytes).map_err(|_| Error::NotRtmp)?;
             self.output.extend(answer);
@@ -98,15 +142,17 @@ impl Client {
                 return Ok(());
             }
             self.connect();
-            return self.receive(&rest);
+            return self.receive_with(&rest, received);
         }
         self.acknowledgements.received(bytes.len());
         self.reader.push(bytes);
         while let Some(message) = self.reader.next_message().map_err(session::Error::from)? {
             match message.kind {
-                message_type::COMMAND => self.handle_command(&message.payload)?,
+                message_type::AUDIO => received(Received::Media(Kind::Audio, message.payload)),
+                message_type::VIDEO => received(Received::Media(Kind::Video, message.payload)),
+                message_type::COMMAND => self.handle_command(&message.payload, received)?,
                 message_type::COMMAND_AMF3 => {
-                    self.handle_command(session::strip_amf3_marker(&message.payload))?
+                    self.handle_command(session::strip_amf3_marker(&message.payload), received)?
                 }
                 _ => self.handle_control(&message)?,
             }
@@ -129,23 +175,30 @@ impl Client {
             Value::string("onMetaData"),
             members,
         ];
-        let payload = amf0::encode(&values).freeze();
-        self.send(
-            chunk_stream::DATA,
+        self.send_tag(
             message_type::DATA,
-            self.stream,
             timestamp,
-            payload,
+            amf0::encode(&values).freeze(),
         );
     }
 
     /// Sends an FLV tag body. `timestamp` is in ms.
     pub fn send_media(&mut self, kind: Kind, timestamp: u32, body: Bytes) {
-        let (chunk_stream, kind) = match kind {
-            Kind::Audio => (chunk_stream::AUDIO, message_type::AUDIO),
-            Kind::Video => (chunk_stream::VIDEO, message_type::VIDEO),
+        let tag_type = match kind {
+            Kind::Audio => message_type::AUDIO,
+            Kind::Video => message_type::VIDEO,
         };
-        self.send(chunk_stream, kind, self.stream, timestamp, body);
+        self.send_tag(tag_type, timestamp, body);
+    }
+
+    /// FLV's tag types are also RTMP's message types.
+    fn send_tag(&mut self, tag_type: u8, timestamp: u32, body: Bytes) {
+        let chunk_stream = match tag_type {
+            message_type::AUDIO => chunk_stream::AUDIO,
+            message_type::VIDEO => chunk_stream::VIDEO,
+            _ => chunk_stream::DATA,
+        };
+        self.send(chunk_stream, tag_type, self.stream, timestamp, body);
     }
 
     /// Tells the server that the stream has ended.
@@ -191,7 +244,11 @@ impl Client {
     }
 
     /// Servers send commands of their own making, so whatever is not understood is ignored.
-    fn handle_command(&mut self, payload: &[u8]) -> Result<(), Error> {
+    fn handle_command(
+        &mut self,
+        payload: &[u8],
+        received: &mut dyn FnMut(Received),
+    ) -> Result<(), Error> {
         let (values, _) = amf0::decode_partly(payload);
         let [
             Value::String(name),
@@ -208,9 +265,17 @@ impl Client {
         let code = member("code");
         let is_refusal = member("level") == "error" || REFUSALS.iter().any(|it| code.ends_with(it));
         let is_optional = *transaction > CONNECT && *transaction < CREATE_STREAM;
+        let status = |is_refusal| {
+            Received::Status(Status {
+                code: code.to_owned(),
+                description: member("description").to_owned(),
+                is_refusal,
+            })
+        };
         match (name.as_str(), self.phase) {
             ("_result" | "_error", _) if is_optional => {}
             ("_result" | "_error" | "onStatus", _) if is_refusal || name == "_error" => {
+                received(status(true));
                 let parts = [code, member("description")]
                     .into_iter()
                     .filter(|it| !it.is_empty());
@@ -223,8 +288,10 @@ impl Client {
                 return Err(Error::Refused(self.destination.redact(text)));
             }
             ("_result", Phase::Connect) if *transaction == CONNECT => {
-                self.call(0, "releaseStream", 2.0, &[Value::Null, self.key()]);
-                self.call(0, "FCPublish", 3.0, &[Value::Null, self.key()]);
+                if !self.is_player {
+                    self.call(0, "releaseStream", 2.0, &[Value::Null, self.key()]);
+                    self.call(0, "FCPublish", 3.0, &[Value::Null, self.key()]);
+                }
                 self.call(0, "createStream", CREATE_STREAM, &[Value::Null]);
             }
             ("_result", Phase::Connect) if *transaction == CREATE_STREAM => {
@@ -232,10 +299,16 @@ impl Client {
                 self.stream = stream.ok_or(session::Error::Command)? as u32;
                 self.phase = Phase::Publish;
                 let arguments = [Value::Null, self.key(), Value::string("live")];
-                self.call(self.stream, "publish", 5.0, &arguments);
+                match self.is_player {
+                    true => self.call(self.stream, "play", 5.0, &arguments[..2]),
+                    false => self.call(self.stream, "publish", 5.0, &arguments),
+                }
             }
-            ("onStatus", Phase::Publish) if code == "NetStream.Publish.Start" => {
-                self.phase = Phase::Publishing
+            ("onStatus", phase) => {
+                received(status(false));
+                if phase == Phase::Publish && code == "NetStream.Publish.Start" {
+                    self.phase = Phase::Publishing;
+                }
             }
             _ => {}
         }
@@ -341,6 +414,13 @@ mod tests {
                 Event::Closed
             ]
         );
+    }
+
+    #[test]
+    fn a_player_requests_to_play() {
+        let mut player = Client::player(client().destination, 1);
+        let events = exchange(&mut player, &mut Session::new(2)).unwrap();
+        assert!(matches!(events[..], [Event::Play(_)]), "{events:?}");
     }
 
     #[test]

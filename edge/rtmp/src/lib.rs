@@ -1,4 +1,4 @@
-//! RTMP (Adobe's "Real-Time Messaging Protocol", 1.0): a server, and a client that publishes.
+//! RTMP (Adobe's "Real-Time Messaging Protocol", 1.0): a server and a client.
 //!
 //! [`serve`] connects a socket to the edge's streams. The rest is pure: there is one [`Session`] per connection.
 //! Pass it [`Input`]s, and after each call

@@ -46,7 +46,6 @@ mod relay_chain;
 mod report;
 mod room_log;
 mod routes;
-mod rtmp_client;
 mod rtmp_publisher;
 mod testbed;
 mod transcode;

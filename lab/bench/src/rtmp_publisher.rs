@@ -10,16 +10,14 @@ use longspan_media::flv::{
     amf0::{self, Value},
     tag_type,
 };
+use longspan_rtmp::client::Connection;
 use tokio::{
     runtime::Builder,
     sync::oneshot,
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::{
-    rtmp_client::Connection,
-    viewers::{Server, Stamp},
-};
+use crate::viewers::{Server, Socket, Stamp};
 
 /// Time limit for connecting.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,7 +33,7 @@ pub const LESSON: &[u8] = include_bytes!("../../sample/sample-lesson.flv");
 
 /// Publishes the sample lesson in a loop.
 pub struct Publisher {
-    connection: Connection,
+    connection: Connection<Socket>,
     lesson: flv::Loop,
     /// Bytes of filler data in each video frame.
     filler: Option<usize>,
@@ -50,10 +48,11 @@ impl Publisher {
     }
 
     async fn negotiate(host: &str, key: &str) -> Outcome<Publisher> {
-        let mut connection = Connection::open(&Server::plain(host)).await?;
-        connection.publish(key).await?;
+        let socket = Server::plain(host).connect().await?;
+        let connection = Connection::publisher(socket, &format!("rtmp://{host}/live"), key);
+        let connection = connection.map_err(Failure::failed)?.accepted().await;
         Ok(Publisher {
-            connection,
+            connection: connection.map_err(Failure::failed)?,
             lesson: flv::Loop::new(LESSON, None).map_err(Failure::failed)?,
             filler: None,
             stamps_audio: false,
@@ -129,10 +128,8 @@ impl Publisher {
                 Stamp { number, sent_us }.write(&mut body);
                 tag.body = body.into();
             }
-            let channel = if is_video { 6 } else { 4 };
-            self.connection
-                .send(channel, tag.tag_type, tag.timestamp, tag.body)
-                .await?;
+            let sent = self.connection.send(tag.tag_type, tag.timestamp, tag.body);
+            sent.await.map_err(Failure::failed)?;
         }
     }
 }

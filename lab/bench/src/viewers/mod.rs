@@ -99,7 +99,7 @@ impl Arrival {
         }
     }
 
-    /// Of an FLV tag or an RTMP message; `None` unless it has audio or video.
+    /// Of an FLV tag; `None` unless it has audio or video.
     fn of_tag(tag_type: u8, body: &[u8]) -> Option<Arrival> {
         use longspan_media::flv::tag_type::{AUDIO, VIDEO};
         match tag_type {
