@@ -6,7 +6,10 @@ use std::{
 };
 
 use hyper::Method;
-use longspan_command::{Failure, Outcome, Role, http, local::child::Child};
+use longspan_command::{
+    Failure, Outcome, Role, http,
+    local::child::{Child, Spec},
+};
 use serde_json::Value;
 use tokio::{
     runtime::Runtime,
@@ -36,15 +39,12 @@ pub fn run(node: &Node, folder: &Folder) -> Outcome {
     let private = TcpListener::bind(admin.listen)
         .and_then(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr());
     let listen = private.unwrap_or(admin.listen);
-    let (admin, setting) = (format!("http://{listen}"), format!("admin.listen={listen}"));
+    let admin = format!("http://{listen}");
+    let mut spec = Spec::node(node.id.clone(), node.role, listen, folder.path());
+    spec.set("admin.listen", listen);
     let runtime = Runtime::new().map_err(Failure::failed)?;
     runtime.block_on(async {
-        let child = Child::spawn(
-            node.id.clone(),
-            node.role,
-            folder.path(),
-            &["--set", &setting],
-        )?;
+        let child = Child::spawn(spec)?;
         let outcome = works(node, &child, &admin).await;
         child.stop();
         child.ended().await;
@@ -87,7 +87,7 @@ async fn works(node: &Node, child: &Child, admin: &str) -> Outcome {
                 "{} is not ready after {} s: {why_not}; its log is {}",
                 node.id,
                 PATIENCE.as_secs(),
-                child.log.display()
+                child.spec.log.display()
             )));
         }
         if began.elapsed() > SILENCE && !std::mem::replace(&mut has_reported, true) {

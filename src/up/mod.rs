@@ -10,13 +10,12 @@ use std::{
 };
 
 use longspan_command::{
-    Context, Failure, Format, Outcome, Role,
+    Context, Failure, Format, Outcome,
     local::{
+        backbone::Backbone,
         control::{self, Action, EmulatedNetwork, WorldFile},
         data_dir::{DataDir, RunningUp},
-        files::{self, BackboneOptions},
-        network,
-        nodes::{Nodes, Spec},
+        files, network,
         plan::{self, LOOPBACK, Plan, REGIONS},
         ports::{PortBase, Ports},
     },
@@ -88,41 +87,40 @@ async fn serve(options: &Options, context: &Context) -> Outcome {
     }
     let dir = DataDir::take(&context.data_dir()?)?;
     let mut ports = Ports::new(options.port_base)?;
-    let plan = Plan::new(&regions, &matrix, options.listen, &mut ports)?;
+    let plan = Plan::regional(&regions, &matrix, options.listen, &mut ports)?;
     let nets = plan.extra_nets(&options.nets, &mut ports)?;
     let open = options.listen.is_loopback() || options.insecure_open;
     let users = users_address(options.listen);
-    let backbone = BackboneOptions {
-        plan: &plan,
+    let settings = files::Options {
         nets: &nets,
-        matrix: &matrix,
-        everywhere: Some(&everywhere),
-        etcd: options.etcd.as_deref(),
+        wan: Some((&matrix, &everywhere)),
+        etcd: options.etcd.as_slice(),
+        controller_tls: false,
         open,
         sample: !options.no_sample,
-        presence: true,
-        transcodes: true,
-        users,
+        development: true,
+        users: Some(users),
     };
-    let admin_token = files::write(&dir, &backbone)?.token;
+    let backbone = Arc::new(Backbone::create(dir, plan, &settings)?);
+    let (dir, plan, nodes) = (&backbone.dir, &backbone.plan, &backbone.nodes);
+    let dashboard = files::reachable(plan.controllers[0].http, users);
     let running = RunningUp {
         pid: std::process::id(),
-        dashboard: format!("http://{}/", files::reachable(plan.controller.http, users)),
-        admin_token,
+        dashboard: format!("http://{dashboard}/"),
+        admin_token: backbone.token.clone(),
         control: format!("http://{}", plan.control),
         jwt_keys: dir.file("jwt-keys.toml"),
     };
     let command = context.command()?;
-    let nodes = Nodes::new(command.clone());
+    nodes.report_as_up(command.clone());
     let stop_control = CancellationToken::new();
     let started = tokio::select! {
-        started = start_nodes(&dir, &plan, &nodes, &running, &stop_control) => Some(started),
+        started = start_nodes(&backbone, &running, &stop_control) => Some(started),
         () = signals.stop() => None,
     };
     let outcome = match started {
         Some(Ok(())) => {
-            let ready =
-                ready_message::Ready::new(&plan, &running, users, !options.no_sample, open)?;
+            let ready = ready_message::Ready::new(plan, &running, users, !options.no_sample, open)?;
             let entry = ready_message::TextOptions {
                 open,
                 listen: options.listen,
@@ -151,63 +149,51 @@ async fn serve(options: &Options, context: &Context) -> Outcome {
 }
 
 async fn start_nodes(
-    dir: &DataDir,
-    plan: &Plan,
-    nodes: &Nodes,
+    backbone: &Arc<Backbone>,
     running: &RunningUp,
     stop: &CancellationToken,
 ) -> Outcome {
-    let specs = |role: Role| -> Vec<Spec> {
-        let of_role = plan.nodes().into_iter().filter(|node| node.1 == role);
-        let specs = of_role.map(|(id, role, region, admin)| Spec {
-            folder: dir.node(&id),
-            id,
-            role,
-            region,
-            admin,
-        });
-        specs.collect()
-    };
-    nodes.start("controller", specs(Role::Controller)).await?;
-    let names: Vec<NodeId> = plan.nodes().into_iter().map(|node| node.0).collect();
+    backbone.start_controllers().await?;
+    let names: Vec<NodeId> = backbone.specs.iter().map(|spec| spec.id.clone()).collect();
     earlier_run::forget(running, &names).await?;
-    nodes.start("relays", specs(Role::Relay)).await?;
-    nodes.start("edges", specs(Role::Edge)).await?;
-    let world = dir.file("world.json");
+    backbone.start_nodes().await?;
+    let world = backbone.dir.file("world.json");
     let token = running.admin_token.clone();
     let emulated = Arc::new(UpNetwork {
-        nodes: nodes.clone(),
+        backbone: backbone.clone(),
         world: WorldFile::open(&world)?,
     });
-    control::serve(plan.control, token, emulated, stop.clone()).await?;
-    dir.announce(running)
+    control::serve(backbone.plan.control, token, emulated, stop.clone()).await?;
+    backbone.dir.announce(running)
 }
 
 /// What `longspan lab` can do with a running backbone.
 struct UpNetwork {
-    nodes: Nodes,
+    backbone: Arc<Backbone>,
     world: WorldFile,
 }
 
 impl EmulatedNetwork for UpNetwork {
     fn nodes(&self) -> Vec<serde_json::Value> {
-        let nodes = self.nodes.list().into_iter().map(|(spec, log, state)| {
-            let mut node = serde_json::to_value(&state).unwrap_or_default();
-            node["id"] = spec.id.to_string().into();
-            node["role"] = spec.role.to_string().into();
-            node["region"] = spec.region.to_string().into();
-            node["log"] = log.to_string_lossy().into();
-            node
+        let planned = self.backbone.plan.nodes();
+        let nodes = self.backbone.nodes.list().into_iter().filter_map(|child| {
+            let (id, role, region, _) = planned.iter().find(|node| *node.0 == child.spec.id)?;
+            let mut node = serde_json::to_value(child.state()).unwrap_or_default();
+            node["id"] = id.to_string().into();
+            node["role"] = role.to_string().into();
+            node["region"] = region.to_string().into();
+            node["log"] = child.spec.log.to_string_lossy().into();
+            Some(node)
         });
         nodes.collect()
     }
 
     async fn run_action(&self, id: &str, action: Action) -> Outcome {
         match action {
-            Action::Kill => self.nodes.kill(id).await,
-            Action::Freeze => self.nodes.freeze(id, true).await,
-            Action::Thaw => self.nodes.freeze(id, false).await,
-            Action::Restart => self.nodes.restart(id).await,
+            Action::Kill => self.backbone.nodes.kill(id).await,
+            Action::Freeze => self.backbone.nodes.freeze(id, true).await,
+            Action::Thaw => self.backbone.nodes.freeze(id, false).await,
+            Action::Restart => self.backbone.nodes.restart(id).await,
         }
     }
 
@@ -237,7 +223,7 @@ fn users_address(listen: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    use longspan_command::jwt_keys;
+    use longspan_command::{Role, jwt_keys};
     use longspan_lab::{matrix::Matrix, wan::Profile, world::Everywhere};
 
     use super::*;
@@ -250,23 +236,20 @@ mod tests {
         let matrix = Matrix::bundled();
         let regions = ["hk", "sg"].map(|name| name.parse().expect("a region"));
         let mut ports = Ports::auto().expect("free ports");
-        let plan = Plan::new(&regions, &matrix, LOOPBACK, &mut ports).expect("a plan");
+        let plan = Plan::regional(&regions, &matrix, LOOPBACK, &mut ports).expect("a plan");
         let nets = plan
             .extra_nets(&["line=brownout".into()], &mut ports)
             .expect("a net");
-        let backbone = BackboneOptions {
-            plan: &plan,
+        let settings = files::Options {
             nets: &nets,
-            matrix: &matrix,
-            everywhere: Some(&Everywhere::Same(Profile::clean())),
-            etcd: None,
+            wan: Some((&matrix, &Everywhere::Same(Profile::clean()))),
             open: true,
-            presence: true,
-            transcodes: true,
             sample: true,
-            users: LOOPBACK,
+            development: true,
+            ..files::Options::default()
         };
-        let written = files::write(&dir, &backbone).expect("written");
+        let written = Backbone::create(dir, plan, &settings).expect("written");
+        let (dir, plan) = (&written.dir, &written.plan);
         assert_eq!(written.token.len(), 64);
         let load = |id: &str, role| {
             Document::load(&dir.node(id).join("config.toml"), Some(role), &[])
@@ -293,7 +276,7 @@ mod tests {
             [Profile::named("brownout").expect("known"), Profile::clean()]
         );
         assert_eq!(
-            world.at(plan.controller.grpc).expect("there").0.region,
+            world.at(plan.controllers[0].grpc).expect("there").0.region,
             regions[0]
         );
         assert_eq!(

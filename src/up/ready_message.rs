@@ -128,7 +128,7 @@ impl Ready {
         });
         Ok(Ready {
             ready: true,
-            controller: format!("http://{}", plan.controller.grpc),
+            controller: format!("http://{}", plan.controllers[0].grpc),
             dashboard: running.dashboard.clone(),
             admin_token: running.admin_token.clone(),
             sample,

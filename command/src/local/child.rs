@@ -2,16 +2,20 @@
 //! closes: on request, or because this process has ended, for whatever reason.
 
 use std::{
+    ffi::OsString,
     fs::OpenOptions,
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
 };
 
+use longspan_lab::tun::Host;
 use longspan_proto::ids::NodeId;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Serialize;
 use tokio::{
     process::Command,
+    runtime::Handle,
     sync::{mpsc, watch},
 };
 
@@ -24,6 +28,27 @@ use crate::{
 const PROGRAM: &str = "/proc/self/exe";
 
 const REQUEST_QUEUE: usize = 4;
+
+/// A process to start.
+#[derive(Debug, Clone)]
+pub struct Spec {
+    /// The node id, or another name.
+    pub id: NodeId,
+    /// `None` for another program, such as etcd, which does not stop with its standard input.
+    pub role: Option<Role>,
+    /// The address of its admin listener.
+    pub admin: SocketAddr,
+    /// The binary.
+    pub program: PathBuf,
+    /// Its arguments.
+    pub args: Vec<OsString>,
+    /// Variables to set in its environment, or to remove from it.
+    pub env: Vec<(&'static str, Option<OsString>)>,
+    /// The file to which its output is appended.
+    pub log: PathBuf,
+    /// Its host in an emulated network.
+    pub host: Option<Host>,
+}
 
 /// The state of a node's process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -53,10 +78,10 @@ pub enum State {
 /// A handle to a node's process.
 #[derive(Debug, Clone)]
 pub struct Child {
-    /// The node id.
-    pub id: NodeId,
-    /// Its log file.
-    pub log: PathBuf,
+    /// How it was started.
+    pub spec: Spec,
+    /// Its process id.
+    pub pid: u32,
     state: watch::Receiver<State>,
     requests: mpsc::Sender<Request>,
 }
@@ -69,6 +94,75 @@ enum Request {
     Thaw,
 }
 
+impl Spec {
+    /// Runs this binary without arguments.
+    pub fn new(id: NodeId, admin: SocketAddr, log: PathBuf) -> Spec {
+        Spec {
+            id,
+            role: None,
+            admin,
+            program: PROGRAM.into(),
+            args: Vec::new(),
+            // The variable has the data directory of all nodes, but each node has its own.
+            env: vec![("LONGSPAN_DATA_DIR", None)],
+            log,
+            host: None,
+        }
+    }
+
+    /// Runs a node with the configuration in `folder`.
+    pub fn node(id: NodeId, role: Role, admin: SocketAddr, folder: &Path) -> Spec {
+        Spec {
+            role: Some(role),
+            args: vec![
+                role.to_string().into(),
+                "--config".into(),
+                folder.join("config.toml").into(),
+                "--with-parent".into(),
+            ],
+            ..Spec::new(id, admin, folder.join("log.txt"))
+        }
+    }
+
+    /// Overrides a key of the node's configuration.
+    pub fn set(&mut self, key: &str, value: impl std::fmt::Display) {
+        self.args.push(format!("--set={key}={value}").into());
+    }
+
+    fn spawn(&self) -> std::io::Result<tokio::process::Child> {
+        let log = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&self.log)?;
+        let mut command = Command::new(&self.program);
+        command
+            .args(&self.args)
+            .stdin(Stdio::piped())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .kill_on_drop(true);
+        for (name, value) in &self.env {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        if self.role.is_some() {
+            // In its own process group it gets no Ctrl-C from the terminal: we stop the nodes in order.
+            command.arg0("longspan").process_group(0);
+        }
+        let Some(host) = &self.host else {
+            return command.spawn();
+        };
+        let runtime = Handle::current();
+        let spawned = host.enter(move || {
+            let _runtime = runtime.enter();
+            command.spawn()
+        });
+        spawned.map_err(std::io::Error::other)?
+    }
+}
+
 impl State {
     /// Whether the process exists.
     pub fn is_alive(&self) -> bool {
@@ -77,40 +171,12 @@ impl State {
 }
 
 impl Child {
-    /// Starts the node with the configuration in `folder`, and these further arguments.
-    pub fn spawn(id: NodeId, role: Role, folder: &Path, args: &[&str]) -> Outcome<Child> {
-        Child::spawn_binary(Path::new(PROGRAM), id, role, folder, args)
-    }
-
-    pub(super) fn spawn_binary(
-        binary: &Path,
-        id: NodeId,
-        role: Role,
-        folder: &Path,
-        args: &[&str],
-    ) -> Outcome<Child> {
-        let failed =
-            |why: &dyn std::fmt::Display| Failure::failed(format!("cannot start {id}: {why}"));
-        let log = folder.join("log.txt");
-        let file = OpenOptions::new().create(true).append(true).open(&log);
-        let file = file.map_err(|error| failed(&error))?;
-        let mut child = Command::new(binary)
-            .arg0("longspan")
-            .arg(role.to_string())
-            .arg("--config")
-            .arg(folder.join("config.toml"))
-            .arg("--with-parent")
-            .args(args)
-            // The variable has the data directory of all nodes, but each node has its own.
-            .env_remove("LONGSPAN_DATA_DIR")
-            .stdin(Stdio::piped())
-            .stdout(file.try_clone().map_err(|error| failed(&error))?)
-            .stderr(file)
-            // In its own process group it gets no Ctrl-C from the terminal: we stop the nodes in order.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(|error| failed(&error))?;
+    /// Starts the process.
+    pub fn spawn(spec: Spec) -> Outcome<Child> {
+        let mut child = spec.spawn().map_err(|why| {
+            let (id, program) = (&spec.id, spec.program.display());
+            Failure::failed(format!("cannot start {id} ({program}): {why}"))
+        })?;
         let pid = child.id().unwrap_or_default();
         let mut stdin = child.stdin.take();
         let (requests, mut queue) = mpsc::channel(REQUEST_QUEUE);
@@ -160,8 +226,8 @@ impl Child {
             state_sender.send_replace(state);
         });
         Ok(Child {
-            id,
-            log,
+            spec,
+            pid,
             state,
             requests,
         })
@@ -212,7 +278,7 @@ impl Child {
         const TAIL: u64 = 8 << 10;
         let tail = || -> std::io::Result<String> {
             use std::io::{Read, Seek, SeekFrom};
-            let mut file = std::fs::File::open(&self.log)?;
+            let mut file = std::fs::File::open(&self.spec.log)?;
             let length = file.metadata()?.len();
             file.seek(SeekFrom::Start(length.saturating_sub(TAIL)))?;
             let mut bytes = Vec::new();
@@ -231,7 +297,8 @@ fn signal(pid: u32, signal: Signal) -> bool {
     pid.is_some_and(|pid| kill_process(pid, signal).is_ok())
 }
 
-fn describe(status: ExitStatus) -> String {
+/// An exit code or a signal, as text.
+pub fn describe(status: ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),

@@ -19,7 +19,7 @@ use toml::{Table, Value};
 use super::{
     data_dir::DataDir,
     pki::{Authority, Pair},
-    plan::{Area, ExtraNet, Plan},
+    plan::{Area, Controller, ExtraNet, Plan},
 };
 use crate::{
     Role,
@@ -34,48 +34,49 @@ pub const KEY_ID: &str = "up";
 pub const SAMPLE: (&str, &str) = ("lesson", "teacher");
 
 /// The embedded store of the controller.
-const STORE: &str = "store.redb";
+pub const STORE: &str = "store.redb";
 
 /// Seed of the emulated network, so that every run has the same losses.
 const SEED: u64 = 1;
 
 /// The options of a backbone.
-pub struct BackboneOptions<'a> {
-    /// All nodes with their addresses.
-    pub plan: &'a Plan,
+#[derive(Default)]
+pub struct Options<'a> {
     /// The nets of the relays besides `internet`.
     pub nets: &'a [ExtraNet],
-    /// Round-trip times between regions.
-    pub matrix: &'a Matrix,
-    /// Loss and jitter, emulated by the nodes themselves. `None` if the network between them is emulated, or
-    /// nothing is.
-    pub everywhere: Option<&'a Everywhere>,
-    /// URL of an etcd instead of the embedded store.
-    pub etcd: Option<&'a str>,
+    /// Round-trip times, loss and jitter, emulated by the nodes themselves. `None` if the network between them is
+    /// emulated, or nothing is.
+    pub wan: Option<(&'a Matrix, &'a Everywhere)>,
+    /// The URLs of an etcd instead of the embedded store.
+    pub etcd: &'a [String],
+    /// Nodes reach the controllers with TLS, which all addresses other than loopback require.
+    pub controller_tls: bool,
     /// Users need no token.
     pub open: bool,
     /// Publish the sample lesson.
     pub sample: bool,
-    /// Publish in each room which members are present.
-    pub presence: bool,
-    /// Edges transcode video.
-    pub transcodes: bool,
+    /// It is for a developer: its store outlives a run, it may call backends on this machine, and it transcodes video.
+    pub development: bool,
     /// The address for users if a listener has an unspecified one.
-    pub users: IpAddr,
+    pub users: Option<IpAddr>,
 }
 
-/// Created by [`write()`].
-pub struct Credentials {
-    /// Token of the operator API.
-    pub token: String,
-    /// Signs further certificates.
-    pub authority: Authority,
+impl Options<'_> {
+    /// The URLs of the controllers' gRPC listeners.
+    pub(super) fn controller_urls(&self, plan: &Plan) -> Vec<String> {
+        let scheme = if self.controller_tls { "https" } else { "http" };
+        let url = |controller: &Controller| format!("{scheme}://{}", controller.grpc);
+        plan.controllers.iter().map(url).collect()
+    }
 }
 
-/// Writes all files.
-pub fn write(dir: &DataDir, options: &BackboneOptions<'_>) -> Outcome<Credentials> {
-    let plan = options.plan;
-    clear(dir, options).map_err(|error| {
+/// Writes all files. Returns the token of the operator API, and the authority of the certificates.
+pub(super) fn write(
+    dir: &DataDir,
+    plan: &Plan,
+    options: &Options<'_>,
+) -> Outcome<(String, Authority)> {
+    clear(dir, plan, options).map_err(|error| {
         Failure::failed(format!("cannot clear {}: {error}", dir.path().display()))
     })?;
     let token = jwt_keys::secret()?;
@@ -90,30 +91,32 @@ pub fn write(dir: &DataDir, options: &BackboneOptions<'_>) -> Outcome<Credential
     if jwt_keys::read(&keys)?.is_empty() {
         jwt_keys::create(&keys, KEY_ID)?;
     }
-    if let Some(everywhere) = options.everywhere {
-        world(options, everywhere)
+    if let Some((matrix, everywhere)) = options.wan {
+        world(plan, options.nets, matrix, everywhere)
             .write(&dir.file("world.json"))
             .map_err(Failure::failed)?;
     }
     let authority = Authority::new()?;
     write_file(&dir.file("ca.pem"), &authority.pem())?;
-    let id = &plan.controller.id;
-    write_config(dir, id, &controller(dir, options))?;
-    let pair = authority.issue_all(&[id, &plan.controller.grpc.ip().to_string()])?;
-    write_pair(dir, id, &pair)?;
+    for planned in &plan.controllers {
+        let id = &planned.id;
+        write_config(dir, id, &controller(dir, planned, options))?;
+        let pair = authority.issue_all(&[id, &planned.grpc.ip().to_string()])?;
+        write_pair(dir, id, &pair)?;
+    }
     for area in &plan.regions {
         for (id, role) in [(&area.relay.id, Role::Relay), (&area.edge.id, Role::Edge)] {
             let pair = authority.issue(id)?;
-            write_config(dir, id, &node(dir, options, area, role))?;
+            write_config(dir, id, &node(dir, plan, options, area, role))?;
             write_pair(dir, id, &pair)?;
         }
     }
-    Ok(Credentials { token, authority })
+    Ok((token, authority))
 }
 
 /// Removes the files of an earlier run, but keeps its rooms if possible: those need the store of the controller
 /// and the logs of all relays. Other files (route tables, reset keys) belong to processes that are gone.
-fn clear(dir: &DataDir, options: &BackboneOptions<'_>) -> io::Result<()> {
+fn clear(dir: &DataDir, plan: &Plan, options: &Options<'_>) -> io::Result<()> {
     let folders: Vec<PathBuf> = match fs::read_dir(dir.file("nodes")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         entries => entries?
@@ -121,7 +124,7 @@ fn clear(dir: &DataDir, options: &BackboneOptions<'_>) -> io::Result<()> {
             .collect::<io::Result<_>>()?,
     };
     let log = |folder: &Path| folder.join("data").join(longspan_roomlog::FILE_NAME);
-    let relays = options.plan.regions.iter().map(|area| &area.relay.id);
+    let relays = plan.regions.iter().map(|area| &area.relay.id);
     let relays: Vec<PathBuf> = relays.map(|id| dir.node(id)).collect();
     // If a relay with a log is missing, for example because the regions are different, rooms would wait for it
     // for ever: then everything is removed. We never remove the data of an etcd.
@@ -130,7 +133,7 @@ fn clear(dir: &DataDir, options: &BackboneOptions<'_>) -> io::Result<()> {
         .filter(|folder| log(folder).exists())
         .collect();
     let keep_rooms = !logs.is_empty() && logs.iter().all(|folder| relays.contains(folder));
-    let keep_rooms = keep_rooms || options.etcd.is_some();
+    let keep_rooms = keep_rooms || !options.etcd.is_empty();
     if !keep_rooms {
         match fs::remove_file(dir.file(STORE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -153,49 +156,44 @@ fn clear(dir: &DataDir, options: &BackboneOptions<'_>) -> io::Result<()> {
     Ok(())
 }
 
-fn world(options: &BackboneOptions<'_>, everywhere: &Everywhere) -> World {
-    let plan = options.plan;
+fn world(plan: &Plan, nets: &[ExtraNet], matrix: &Matrix, everywhere: &Everywhere) -> World {
     let placed = |area: &Area, addrs: Vec<SocketAddr>| Placement::new(area.region.clone(), addrs);
     let mut nodes = BTreeMap::new();
     for area in &plan.regions {
         nodes.insert(area.relay.id.clone(), placed(area, vec![area.relay.quic]));
         nodes.insert(area.edge.id.clone(), placed(area, vec![area.edge.quic]));
     }
-    let controller = placed(&plan.regions[0], vec![plan.controller.grpc]);
-    nodes.insert(plan.controller.id.clone(), controller);
-    let mut world = World::new(options.matrix, Split::Half, everywhere, nodes, SEED);
-    for extra in options.nets {
-        world.add_net(&extra.net, options.matrix, &extra.everywhere, &extra.relays);
+    for Controller { id, grpc, .. } in &plan.controllers {
+        nodes.insert(id.clone(), placed(&plan.regions[0], vec![*grpc]));
+    }
+    let mut world = World::new(matrix, Split::Half, everywhere, nodes, SEED);
+    for extra in nets {
+        world.add_net(&extra.net, matrix, &extra.everywhere, &extra.relays);
     }
     world
 }
 
-fn controller(dir: &DataDir, options: &BackboneOptions<'_>) -> Table {
-    let controller = &options.plan.controller;
+fn controller(dir: &DataDir, controller: &Controller, options: &Options<'_>) -> Table {
     let mut store = match options.etcd {
-        Some(endpoint) => section([
-            ("kind", "etcd".into()),
-            ("endpoints", vec![endpoint.to_owned()].into()),
-        ]),
-        None => section([("kind", "embedded".into()), ("path", text(dir.file(STORE)))]),
+        [] => section([("kind", "embedded".into()), ("path", text(dir.file(STORE)))]),
+        urls => section([("kind", "etcd".into()), ("endpoints", urls.to_vec().into())]),
     };
-    store.insert("clear_leases".to_owned(), true.into());
+    let mut own = section([
+        ("id", controller.id.to_string().into()),
+        ("grpc_listen", controller.grpc.to_string().into()),
+        ("http_listen", controller.http.to_string().into()),
+        ("ticket_secret", text(dir.file("ticket-secret"))),
+    ]);
+    if options.development {
+        store.insert("clear_leases".to_owned(), true.into());
+        let backends = vec!["public", "127.0.0.0/8", "::1"];
+        own.extend(section([
+            ("encryption_key", text(dir.file("encryption-key"))),
+            ("outbound_allow", backends.into()),
+        ]));
+    }
     let mut table = document([
-        (
-            "controller",
-            section([
-                ("id", controller.id.to_string().into()),
-                ("grpc_listen", controller.grpc.to_string().into()),
-                ("http_listen", controller.http.to_string().into()),
-                ("ticket_secret", text(dir.file("ticket-secret"))),
-                ("encryption_key", text(dir.file("encryption-key"))),
-                // A developer's backend runs on the same machine.
-                (
-                    "outbound_allow",
-                    vec!["public", "127.0.0.0/8", "::1"].into(),
-                ),
-            ]),
-        ),
+        ("controller", own),
         ("store", store),
         (
             "admin",
@@ -205,21 +203,10 @@ fn controller(dir: &DataDir, options: &BackboneOptions<'_>) -> Table {
             ]),
         ),
     ]);
-    if is_secure(controller.grpc) {
+    if options.controller_tls {
         table.insert("tls".to_owned(), tls(dir, &controller.id).into());
     }
     table
-}
-
-/// Controllers use TLS on all addresses other than loopback.
-fn is_secure(controller: SocketAddr) -> bool {
-    !controller.ip().is_loopback()
-}
-
-/// URL of the gRPC listener of a controller.
-pub fn controller_url(grpc: SocketAddr) -> String {
-    let scheme = if is_secure(grpc) { "https" } else { "http" };
-    format!("{scheme}://{grpc}")
 }
 
 fn tls(dir: &DataDir, id: &NodeId) -> Table {
@@ -239,7 +226,7 @@ fn write_pair(dir: &DataDir, id: &NodeId, pair: &Pair) -> Outcome {
 /// Of each edge: all renditions of one stream.
 const TRANSCODE_JOBS: i64 = 3;
 
-fn node(dir: &DataDir, options: &BackboneOptions<'_>, area: &Area, role: Role) -> Table {
+fn node(dir: &DataDir, plan: &Plan, options: &Options<'_>, area: &Area, role: Role) -> Table {
     let (id, quic, admin) = match role {
         Role::Edge => (&area.edge.id, area.edge.quic, area.edge.admin),
         _ => (&area.relay.id, area.relay.quic, area.relay.admin),
@@ -262,10 +249,7 @@ fn node(dir: &DataDir, options: &BackboneOptions<'_>, area: &Area, role: Role) -
         ("tls", tls(dir, id)),
         (
             "controller",
-            section([(
-                "urls",
-                vec![controller_url(options.plan.controller.grpc)].into(),
-            )]),
+            section([("urls", options.controller_urls(plan).into())]),
         ),
         ("admin", section([("listen", admin.to_string().into())])),
         ("data", section([("dir", text(files.join("data")))])),
@@ -281,13 +265,14 @@ fn node(dir: &DataDir, options: &BackboneOptions<'_>, area: &Area, role: Role) -
     if !nets.is_empty() {
         table.insert("nets".to_owned(), nets.into());
     }
-    if options.everywhere.is_some() {
+    if options.wan.is_some() {
         let lab = section([("world", text(dir.file("world.json")))]);
         table.insert("lab".to_owned(), lab.into());
     }
     if role == Role::Edge {
         let public = |scheme: &str, listen: SocketAddr| {
-            let url = format!("{scheme}://{}", reachable(listen, options.users));
+            let users = options.users.unwrap_or(listen.ip());
+            let url = format!("{scheme}://{}", reachable(listen, users));
             section([
                 ("listen", listen.to_string().into()),
                 ("public_url", url.into()),
@@ -301,7 +286,7 @@ fn node(dir: &DataDir, options: &BackboneOptions<'_>, area: &Area, role: Role) -
         table.insert("rtmp".to_owned(), public("rtmp", area.edge.rtmp).into());
         let recording = section([("directory", text(dir.file("recordings")))]);
         table.insert("recording".to_owned(), recording.into());
-        if options.transcodes {
+        if options.development {
             let jobs = section([("jobs", TRANSCODE_JOBS.into())]);
             table.insert("transcoding".to_owned(), jobs.into());
         }
@@ -309,12 +294,9 @@ fn node(dir: &DataDir, options: &BackboneOptions<'_>, area: &Area, role: Role) -
         table.insert("webrtc".to_owned(), webrtc.into());
         table.insert("auth".to_owned(), auth.into());
         // All edges stop together, so members have no other edge to go to.
-        let messages = section([
-            ("goaway_seconds", 0.into()),
-            ("presence", options.presence.into()),
-        ]);
+        let messages = section([("goaway_seconds", 0.into())]);
         table.insert("messages".to_owned(), messages.into());
-        if options.sample && area.region == options.plan.regions[0].region {
+        if options.sample && area.region == plan.regions[0].region {
             let (room, stream) = SAMPLE;
             let sample = section([("room", room.into()), ("stream", stream.into())]);
             table.insert("sample".to_owned(), sample.into());

@@ -1,5 +1,6 @@
 //! A backbone whose nodes are processes on this machine: `longspan up`, and the benches that need one.
 
+pub mod backbone;
 pub mod child;
 pub mod control;
 pub mod data_dir;

@@ -1,14 +1,15 @@
 //! All nodes of a backbone: starts them in order, waits until they are ready, reports their failures, and stops
 //! them in order.
 
-use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use hyper::Method;
-use longspan_proto::ids::{NodeId, Region};
+use longspan_proto::ids::NodeId;
 use parking_lot::{Mutex, MutexGuard};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::child::{Child, State};
+use super::child::{Child, Spec, State};
 use crate::{
     Role,
     failure::{Failure, Outcome},
@@ -32,150 +33,113 @@ const STOP_TIMEOUTS: [(Role, Duration); 3] = [
     (Role::Controller, Duration::from_millis(700)),
 ];
 
-/// A node to start.
-#[derive(Debug, Clone)]
-pub struct Spec {
-    /// The node id.
-    pub id: NodeId,
-    /// Its role.
-    pub role: Role,
-    /// Its region.
-    pub region: Region,
-    /// The address of its admin listener.
-    pub admin: SocketAddr,
-    /// Its folder, with the configuration.
-    pub folder: PathBuf,
-}
-
-#[derive(Debug, Clone)]
-struct Entry {
-    spec: Spec,
-    child: Child,
-}
-
-/// The nodes. Clones share them.
-#[derive(Debug, Clone)]
+/// The nodes. Dropping this kills those that still run.
+#[derive(Debug, Default)]
 pub struct Nodes(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    entries: Vec<Entry>,
+    children: Vec<Child>,
     /// Nodes that were asked to stop: their end is not reported.
     expected: BTreeSet<NodeId>,
     stopping: bool,
-    /// The command line of this program, for hints.
-    command: String,
-    /// Runs the nodes in place of this program.
-    binary: Option<PathBuf>,
+    /// See [`Nodes::report_as_up`].
+    command: Option<String>,
 }
 
 impl Nodes {
-    /// `command` is the command line of this program, for hints.
-    pub fn new(command: String) -> Nodes {
-        Nodes(Arc::new(Mutex::new(Inner {
-            command,
-            ..Inner::default()
-        })))
+    /// Also reports progress on stderr. `command` is the command line of this program, for hints.
+    pub fn report_as_up(&self, command: String) {
+        self.lock().command = Some(command);
     }
 
-    /// Runs the nodes from another build of this program.
-    pub fn set_binary(&self, binary: PathBuf) {
-        self.lock().binary = Some(binary);
+    fn progress(&self, line: &str) {
+        if self.lock().command.is_some() {
+            eprintln!("longspan up: {line}");
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.lock()
     }
 
-    /// Starts nodes and waits until all are ready. Prints the progress to stderr.
+    /// Starts nodes and waits until all are ready.
     pub async fn start(&self, what: &str, specs: Vec<Spec>) -> Outcome {
         let began = Instant::now();
         let count = specs.len();
         for spec in &specs {
-            self.spawn(spec)?;
+            self.spawn(spec.clone())?;
         }
         for (index, spec) in specs.iter().enumerate() {
             let left = READY_TIMEOUT.saturating_sub(began.elapsed());
-            self.wait_ready(spec, left).await?;
+            self.wait_within(&spec.id, "/readyz", left).await?;
             if (index + 1) % 4 == 0 && index + 1 < count {
-                eprintln!("longspan up: {} of {count} {what} ready", index + 1);
+                self.progress(&format!("{} of {count} {what} ready", index + 1));
             }
         }
-        eprintln!(
-            "longspan up: {what} ready after {:.1} s",
-            began.elapsed().as_secs_f64()
-        );
+        let seconds = began.elapsed().as_secs_f64();
+        self.progress(&format!("{what} ready after {seconds:.1} s"));
         Ok(())
     }
 
-    /// All nodes with their log files and states.
-    pub fn list(&self) -> Vec<(Spec, PathBuf, State)> {
-        let entries = self.lock().entries.clone();
-        let nodes = entries.into_iter().map(|entry| {
-            let state = entry.child.state();
-            (entry.spec, entry.child.log, state)
-        });
-        nodes.collect()
+    /// All nodes, including those that have ended.
+    pub fn list(&self) -> Vec<Child> {
+        self.lock().children.clone()
     }
 
-    /// Kills a node. This is reported like any other failure.
+    /// Kills a node. Only `up` reports this as a failure.
     pub async fn kill(&self, id: &str) -> Outcome {
-        let child = self.find(id)?.child;
-        if child.state().is_alive() {
-            child.kill();
-            child.ended().await;
-            Ok(())
-        } else {
-            Err(Failure::refused(format!("{id} is not running")))
+        let child = self.running(id)?;
+        if self.lock().command.is_none() {
+            self.lock().expected.insert(child.spec.id.clone());
         }
+        child.kill();
+        child.ended().await;
+        Ok(())
     }
 
     /// Pauses a node, or continues it.
     pub async fn freeze(&self, id: &str, frozen: bool) -> Outcome {
-        let child = self.find(id)?.child;
-        if child.state().is_alive() {
-            child.freeze(frozen).await;
-            Ok(())
-        } else {
-            Err(Failure::refused(format!("{id} is not running")))
-        }
+        self.running(id)?.freeze(frozen).await;
+        Ok(())
     }
 
     /// Stops a node if it runs, starts it again and waits until it is ready.
     pub async fn restart(&self, id: &str) -> Outcome {
-        let Entry { spec, child } = self.find(id)?;
-        self.lock().expected.insert(spec.id.clone());
+        self.respawn(id).await?;
+        self.wait(id, "/readyz").await
+    }
+
+    /// Stops a node if it runs, and starts it again.
+    pub async fn respawn(&self, id: &str) -> Outcome {
+        let child = self.find(id)?;
+        self.lock().expected.insert(child.spec.id.clone());
         child.stop();
         if timeout(STOP_TIMEOUTS[0].1, child.ended()).await.is_err() {
             child.kill();
             child.ended().await;
         }
-        self.spawn(&spec)?;
-        self.wait_ready(&spec, READY_TIMEOUT).await
+        self.spawn(child.spec)
     }
 
     /// Stops all nodes: edges, relays, then the controller. Fails if some did not stop properly.
     pub async fn stop(&self) -> Outcome {
-        let entries = {
-            let mut inner = self.lock();
-            inner.stopping = true;
-            inner.entries.clone()
-        };
+        self.lock().stopping = true;
         let mut failed = Vec::new();
         for (role, time_limit) in STOP_TIMEOUTS {
             let began = Instant::now();
             // Nodes that ended earlier were reported then.
-            let alive = |entry: &&Entry| entry.child.state().is_alive();
-            let of_role = entries.iter().filter(|entry| entry.spec.role == role);
-            let of_role: Vec<&Entry> = of_role.filter(alive).collect();
-            of_role.iter().for_each(|entry| entry.child.stop());
-            for Entry { spec, child } in of_role {
+            let mut of_role = self.list();
+            of_role.retain(|child| child.spec.role == Some(role) && child.state().is_alive());
+            of_role.iter().for_each(Child::stop);
+            for child in &of_role {
+                let spec = &child.spec;
                 let left = time_limit.saturating_sub(began.elapsed());
                 match timeout(left, child.ended()).await {
                     Ok(State::Died { how, .. }) => failed.push(format!("{} ({how})", spec.id)),
                     Ok(_) => {}
                     Err(_) => {
-                        eprintln!("longspan up: {} did not stop; killing it", spec.id);
+                        self.progress(&format!("{} did not stop; killing it", spec.id));
                         child.kill();
                         child.ended().await;
                         failed.push(format!("{} (killed after {time_limit:?})", spec.id));
@@ -192,18 +156,17 @@ impl Nodes {
         }
     }
 
-    fn find(&self, id: &str) -> Outcome<Entry> {
-        let inner = self.lock();
-        let found = inner
-            .entries
-            .iter()
-            .find(|entry| entry.spec.id.as_str() == id);
+    fn running(&self, id: &str) -> Outcome<Child> {
+        let child = Some(self.find(id)?).filter(|child| child.state().is_alive());
+        child.ok_or_else(|| Failure::refused(format!("{id} is not running")))
+    }
+
+    /// The newest process of a node.
+    pub fn find(&self, id: &str) -> Outcome<Child> {
+        let children = &self.lock().children;
+        let found = children.iter().find(|child| child.spec.id.as_str() == id);
         found.cloned().ok_or_else(|| {
-            let known: Vec<&str> = inner
-                .entries
-                .iter()
-                .map(|entry| entry.spec.id.as_str())
-                .collect();
+            let known = Vec::from_iter(children.iter().map(|child| child.spec.id.as_str()));
             let hint = crate::failure::hint(id, known.iter().copied());
             Failure::not_found(format!(
                 "node {id} not found{hint}; available nodes: {}",
@@ -212,47 +175,48 @@ impl Nodes {
         })
     }
 
-    fn spawn(&self, spec: &Spec) -> Outcome {
-        let (id, binary) = (spec.id.clone(), self.lock().binary.clone());
-        let child = match binary {
-            Some(binary) => Child::spawn_binary(&binary, id, spec.role, &spec.folder, &[])?,
-            None => Child::spawn(id, spec.role, &spec.folder, &[])?,
-        };
+    /// Starts a node, and does not wait for it.
+    pub fn spawn(&self, spec: Spec) -> Outcome {
+        let child = Child::spawn(spec)?;
         let mut inner = self.lock();
-        inner.expected.remove(&spec.id);
-        inner.entries.retain(|entry| entry.spec.id != spec.id);
-        inner.entries.push(Entry {
-            spec: spec.clone(),
-            child: child.clone(),
-        });
-        drop(inner);
-        tokio::spawn(self.clone().report(child));
+        inner.expected.remove(&child.spec.id);
+        inner
+            .children
+            .retain(|other| other.spec.id != child.spec.id);
+        inner.children.push(child.clone());
+        tokio::spawn(Nodes::report(self.0.clone(), child));
         Ok(())
     }
 
     /// Reports on stderr if a node fails.
-    async fn report(self, child: Child) {
+    async fn report(inner: Arc<Mutex<Inner>>, child: Child) {
         let State::Died { pid, how } = child.ended().await else {
             return;
         };
-        let inner = self.lock();
-        if inner.stopping || inner.expected.contains(&child.id) {
+        let (inner, id) = (inner.lock(), &child.spec.id);
+        if inner.stopping || inner.expected.contains(id) {
             return;
         }
-        eprintln!(
-            "longspan up: {} (PID {pid}) died: {how}; log: {}; to restart it: {} lab node restart {}",
-            child.id,
-            child.log.display(),
-            inner.command,
-            child.id
-        );
+        match &inner.command {
+            Some(command) => eprintln!(
+                "longspan up: {id} (PID {pid}) died: {how}; log: {}; to restart it: {command} lab node restart {id}",
+                child.spec.log.display()
+            ),
+            // A bench removes its logs.
+            None => eprintln!("{id} died ({how}): {}", child.last_log_line()),
+        }
     }
 
-    async fn wait_ready(&self, spec: &Spec, time_limit: Duration) -> Outcome {
-        let child = self.find(&spec.id)?.child;
+    /// Waits until a request for `path` at the node's admin listener succeeds.
+    pub async fn wait(&self, id: &str, path: &str) -> Outcome {
+        self.wait_within(id, path, READY_TIMEOUT).await
+    }
+
+    async fn wait_within(&self, id: &str, path: &str, time_limit: Duration) -> Outcome {
+        let child = self.find(id)?;
         let mut why = "it is not responding".to_owned();
         let ready = async {
-            let url = format!("http://{}/readyz", spec.admin);
+            let url = format!("http://{}{path}", child.spec.admin);
             let mut last_report = Instant::now();
             loop {
                 match http::request(Method::GET, &url, None, None, Duration::from_secs(2)).await {
@@ -263,7 +227,7 @@ impl Nodes {
                     Err(_) => {}
                 }
                 if last_report.elapsed() >= REPORT_AFTER {
-                    eprintln!("longspan up: {} is not ready yet: {why}", spec.id);
+                    self.progress(&format!("{id} is not ready yet: {why}"));
                     last_report = Instant::now();
                 }
                 sleep(POLL_INTERVAL).await;
@@ -276,19 +240,34 @@ impl Nodes {
             },
             state = child.ended() => Some(state),
         };
-        let log = child.log.display().to_string();
+        let log = child.spec.log.display().to_string();
         Err(Failure::failed(match ended {
             Some(State::Died { how, .. }) => format!(
-                "{} exited during startup ({how}): {}; log: {log}",
-                spec.id,
+                "{id} exited during startup ({how}): {}; log: {log}",
                 child.last_log_line()
             ),
-            Some(_) => format!("{} exited during startup; log: {log}", spec.id),
+            Some(_) => format!("{id} exited during startup; log: {log}"),
             None => format!(
-                "{} is not ready after {} s: {why}; log: {log}",
-                spec.id,
+                "{id} is not ready after {} s: {why}; log: {log}",
                 time_limit.as_secs()
             ),
         }))
+    }
+}
+
+/// Waits for their end: nodes that still run would write into their directory while it is being removed.
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        self.lock().stopping = true;
+        for child in self.list() {
+            if child.state().is_alive()
+                && let Some(pid) = Pid::from_raw(child.pid.cast_signed())
+                && kill_process(pid, Signal::KILL).is_ok()
+            {
+                // The node's own task collects its exit status.
+                let ended = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+                let _ = waitid(WaitId::Pid(pid), ended);
+            }
+        }
     }
 }

@@ -33,18 +33,48 @@ pub const REGIONS: [&str; 6] = [
 /// Nodes on one machine reach each other here only.
 pub const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
+/// How many nodes a backbone has, and where.
+#[derive(Debug, Clone)]
+pub struct Layout {
+    /// Relays and edges take these in turn. The controllers are in the first.
+    pub regions: Vec<Region>,
+    /// More than one need etcd.
+    pub controllers: usize,
+    /// The number of relays.
+    pub relays: usize,
+    /// The number of edges.
+    pub edges: usize,
+    /// Nodes are named `relay-1`, `relay-2` and so on, instead of `REGION-relay-1`.
+    pub is_numbered: bool,
+}
+
+impl Layout {
+    /// One controller, and a relay and an edge in each region.
+    pub fn regional(regions: &[Region]) -> Layout {
+        Layout {
+            regions: regions.to_vec(),
+            controllers: 1,
+            relays: regions.len(),
+            edges: regions.len(),
+            is_numbered: false,
+        }
+    }
+}
+
 /// All nodes of a backbone.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// It is in the first region.
-    pub controller: Controller,
-    /// In the order of `--regions`.
+    /// What was planned.
+    pub layout: Layout,
+    /// The first one starts first, and so becomes the leader.
+    pub controllers: Vec<Controller>,
+    /// As many as there are relays or edges, whichever are more. The surplus nodes are not started.
     pub regions: Vec<Area>,
     /// The listener for `longspan lab`.
     pub control: SocketAddr,
 }
 
-/// The addresses of the controller.
+/// The addresses of a controller.
 #[derive(Debug, Clone)]
 pub struct Controller {
     /// Node id.
@@ -139,88 +169,102 @@ impl Plan {
         Ok(nets)
     }
 
-    /// Chooses a port for each listener. `users` is the IP address of listeners for users.
-    pub fn new(
+    /// The plan of `longspan up`. `users` is the IP address of listeners for users.
+    pub fn regional(
         regions: &[Region],
         matrix: &Matrix,
         users: IpAddr,
         ports: &mut Ports,
     ) -> Outcome<Plan> {
+        use Purpose::{Dashboard, EdgeHttp, EdgeRtmp, EdgeWebRtc};
+        Plan::new(Layout::regional(regions), matrix, |purpose, index| {
+            let is_public = matches!(purpose, Dashboard | EdgeHttp | EdgeRtmp | EdgeWebRtc);
+            ports.take(purpose, index, if is_public { users } else { LOOPBACK })
+        })
+    }
+
+    /// `address` chooses the address of a listener, given the index of its node among those of its role.
+    pub fn new(
+        layout: Layout,
+        matrix: &Matrix,
+        mut address: impl FnMut(Purpose, usize) -> Outcome<SocketAddr>,
+    ) -> Outcome<Plan> {
         let id = |name: String| NodeId::new(&name).map_err(Failure::usage);
-        let controller = Controller {
-            id: id("controller-1".to_owned())?,
-            grpc: ports.take(Purpose::Grpc, 0, LOOPBACK)?,
-            http: ports.take(Purpose::Dashboard, 0, users)?,
-            admin: ports.take(Purpose::ControllerAdmin, 0, LOOPBACK)?,
-        };
-        let control = ports.take(Purpose::Control, 0, LOOPBACK)?;
-        let areas = regions.iter().enumerate().map(|(index, region)| {
+        let controllers = (0..layout.controllers).map(|index| {
+            Ok(Controller {
+                id: id(format!("controller-{}", index + 1))?,
+                grpc: address(Purpose::Grpc, index)?,
+                http: address(Purpose::Dashboard, index)?,
+                admin: address(Purpose::ControllerAdmin, index)?,
+            })
+        });
+        let controllers = controllers.collect::<Outcome<_>>()?;
+        let control = address(Purpose::Control, 0)?;
+        let areas = (0..layout.relays.max(layout.edges)).map(|index| {
+            let region = &layout.regions[index % layout.regions.len()];
+            let id = |role: Role| match layout.is_numbered {
+                true => id(format!("{role}-{}", index + 1)),
+                false => id(format!("{region}-{role}-1")),
+            };
             Ok(Area {
                 region: region.clone(),
                 place: matrix.places()[region].clone(),
                 relay: Relay {
-                    id: id(format!("{region}-relay-1"))?,
-                    quic: ports.take(Purpose::RelayQuic, index, LOOPBACK)?,
-                    admin: ports.take(Purpose::RelayAdmin, index, LOOPBACK)?,
+                    id: id(Role::Relay)?,
+                    quic: address(Purpose::RelayQuic, index)?,
+                    admin: address(Purpose::RelayAdmin, index)?,
                 },
                 edge: Edge {
-                    id: id(format!("{region}-edge-1"))?,
-                    quic: ports.take(Purpose::EdgeQuic, index, LOOPBACK)?,
-                    http: ports.take(Purpose::EdgeHttp, index, users)?,
-                    rtmp: ports.take(Purpose::EdgeRtmp, index, users)?,
-                    webrtc: ports.take(Purpose::EdgeWebRtc, index, users)?,
-                    admin: ports.take(Purpose::EdgeAdmin, index, LOOPBACK)?,
+                    id: id(Role::Edge)?,
+                    quic: address(Purpose::EdgeQuic, index)?,
+                    http: address(Purpose::EdgeHttp, index)?,
+                    rtmp: address(Purpose::EdgeRtmp, index)?,
+                    webrtc: address(Purpose::EdgeWebRtc, index)?,
+                    admin: address(Purpose::EdgeAdmin, index)?,
                 },
             })
         });
-        let regions = areas.collect::<Outcome<Vec<_>>>()?;
         Ok(Plan {
-            controller,
-            regions,
+            regions: areas.collect::<Outcome<_>>()?,
+            layout,
+            controllers,
             control,
         })
     }
 
     /// All nodes in start order, as (id, role, region, admin listener).
-    pub fn nodes(&self) -> Vec<(NodeId, Role, Region, SocketAddr)> {
-        let home = self.regions[0].region.clone();
-        let controller = &self.controller;
-        let mut nodes = vec![(
-            controller.id.clone(),
-            Role::Controller,
-            home,
-            controller.admin,
-        )];
-        nodes.extend(self.regions.iter().map(|area| {
-            let relay = &area.relay;
-            (
-                relay.id.clone(),
-                Role::Relay,
-                area.region.clone(),
-                relay.admin,
-            )
-        }));
-        nodes.extend(self.regions.iter().map(|area| {
-            let edge = &area.edge;
-            (edge.id.clone(), Role::Edge, area.region.clone(), edge.admin)
-        }));
+    pub fn nodes(&self) -> Vec<(&NodeId, Role, &Region, SocketAddr)> {
+        let mut nodes = Vec::new();
+        for Controller { id, admin, .. } in &self.controllers {
+            nodes.push((id, Role::Controller, &self.layout.regions[0], *admin));
+        }
+        for Area { relay, region, .. } in &self.regions[..self.layout.relays] {
+            nodes.push((&relay.id, Role::Relay, region, relay.admin));
+        }
+        for Area { edge, region, .. } in &self.regions[..self.layout.edges] {
+            nodes.push((&edge.id, Role::Edge, region, edge.admin));
+        }
         nodes
     }
 }
 
+/// Finds a region by the name that a user gave.
+pub fn region<'a>(name: &str, matrix: &'a Matrix) -> Outcome<&'a Region> {
+    matrix.region(name).ok_or_else(|| {
+        let all: Vec<&str> = matrix.places().keys().map(Region::as_str).collect();
+        Failure::usage(format!(
+            "region {name:?} is not in the matrix{}; available regions: {}",
+            hint(name, all.iter().copied()),
+            all.join(", ")
+        ))
+    })
+}
+
 /// Parses the value of `--regions`.
 pub fn regions(asked: &[String], matrix: &Matrix) -> Outcome<Vec<Region>> {
-    let known = || matrix.places().keys().map(Region::as_str);
     let mut regions: Vec<Region> = Vec::new();
     for name in asked.iter().map(|name| name.trim()) {
-        let Some(region) = matrix.region(name) else {
-            let all: Vec<&str> = known().collect();
-            return Err(Failure::usage(format!(
-                "region {name:?} is not in the matrix{}; available regions: {}",
-                hint(name, known()),
-                all.join(", ")
-            )));
-        };
+        let region = region(name, matrix)?;
         if regions.contains(region) {
             return Err(Failure::usage(format!("region {region} is listed twice")));
         }
@@ -263,8 +307,12 @@ mod tests {
         let matrix = Matrix::bundled();
         let all: Vec<Region> = matrix.places().keys().cloned().collect();
         let mut ports = Ports::auto().expect("free ports");
-        let plan = Plan::new(&all, &matrix, LOOPBACK, &mut ports).expect("a plan");
-        let mut used = vec![plan.control, plan.controller.grpc, plan.controller.http];
+        let plan = Plan::regional(&all, &matrix, LOOPBACK, &mut ports).expect("a plan");
+        let mut used = vec![
+            plan.control,
+            plan.controllers[0].grpc,
+            plan.controllers[0].http,
+        ];
         for area in &plan.regions {
             used.extend([area.relay.quic, area.relay.admin, area.edge.quic]);
             used.extend([area.edge.http, area.edge.rtmp, area.edge.admin]);
@@ -288,7 +336,7 @@ mod tests {
         assert_eq!(plan.nodes().len(), 31);
         // A second backbone gets other ports.
         let mut others = Ports::auto().expect("free ports");
-        let other = Plan::new(&all, &matrix, LOOPBACK, &mut others).expect("a plan");
+        let other = Plan::regional(&all, &matrix, LOOPBACK, &mut others).expect("a plan");
         assert!(!used.contains(&other.control));
     }
 }

@@ -53,7 +53,7 @@ pub enum Purpose {
 impl Purpose {
     /// The default port (docs/operator/planning.md). On one machine there are many nodes, so this is the port of the
     /// first one, and the others follow.
-    fn default_port(self) -> u16 {
+    pub fn default_port(self) -> u16 {
         match self {
             Purpose::Grpc => 7440,
             Purpose::Dashboard => 7480,
@@ -140,7 +140,7 @@ impl FromStr for PortBase {
 }
 
 /// Chooses ports that are free now.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Ports {
     base: Option<u16>,
     /// A port that is in use is an error. Otherwise another port replaces it.
@@ -159,15 +159,9 @@ impl Ports {
             Some(PortBase::At(base)) => Ok(Ports {
                 base: Some(base),
                 fixed: true,
-                _lock: None,
-                fallback: None,
+                ..Ports::default()
             }),
-            None => Ok(Ports {
-                base: None,
-                fixed: false,
-                _lock: None,
-                fallback: None,
-            }),
+            None => Ok(Ports::default()),
         }
     }
 
@@ -231,6 +225,28 @@ impl Ports {
             instead.port()
         );
         Ok(instead)
+    }
+}
+
+/// The ports of a free range on loopback, one after another, for listeners that no person has to find.
+#[derive(Debug)]
+pub struct AnyPorts {
+    range: Ports,
+    taken: u16,
+}
+
+impl AnyPorts {
+    /// The range is reserved until this is dropped.
+    pub fn reserve() -> Outcome<AnyPorts> {
+        Ports::auto().map(|range| AnyPorts { range, taken: 0 })
+    }
+
+    /// The next port, for TCP or UDP.
+    pub fn take(&mut self) -> Outcome<SocketAddr> {
+        let base = self.range.base.filter(|_| self.taken < RANGE);
+        let port = base.ok_or_else(|| Failure::failed("too many listeners"))? + self.taken;
+        self.taken += 1;
+        Ok(SocketAddr::from(([127, 0, 0, 1], port)))
     }
 }
 

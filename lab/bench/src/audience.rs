@@ -8,8 +8,7 @@ use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
     report::Distribution,
-    viewer_fanout::Protocol,
-    viewers::{self, Arrival, Server},
+    viewers::{Arrival, Protocol, Server},
 };
 
 /// An edge's `Retry-After`: usually, and while it is overloaded. A viewer waits up to twice as long. It follows no
@@ -71,11 +70,7 @@ impl Audience {
         self.viewers.spawn(async move {
             loop {
                 let arrived = |arrival| player.arrived(unix_micros(), arrival, &mut counts.lock());
-                let ended = match protocol {
-                    Protocol::Rtmp => viewers::rtmp(&server, &stream, arrived).await,
-                    Protocol::Flv => viewers::flv(&server, &stream, arrived).await,
-                    Protocol::Hls => viewers::hls(&server, &stream, arrived).await,
-                };
+                let ended = protocol.play(&server, &stream, arrived).await;
                 let why = ended.err().map(|it| it.to_string()).unwrap_or_default();
                 player.ended(&why, &mut counts.lock());
                 let retry = if why.contains("overloaded") {

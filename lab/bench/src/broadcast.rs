@@ -3,7 +3,7 @@
 
 use std::{
     error::Error,
-    fs, io,
+    io,
     net::{SocketAddr, UdpSocket},
     path::Path,
     sync::Arc,
@@ -11,7 +11,10 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use longspan_command::{Failure, Outcome, local::pki::Authority};
+use longspan_command::{
+    Failure, Outcome,
+    local::{child::Child, pki::Authority},
+};
 use longspan_relay::quic::limits::{SOCKET_BUFFER, UNI_STREAMS_OF_RELAYS};
 use quinn::{
     ClientConfig, Connection, Endpoint, EndpointConfig, RecvStream, SendStream, ServerConfig,
@@ -26,11 +29,10 @@ use serde_json::{Value, json};
 use socket2::SockRef;
 use tokio::{runtime::Builder, sync::broadcast, task::JoinSet};
 
-use super::{
+use crate::{
     load::Load,
-    node_process::NodeProcess,
-    node_spec::LISTENING,
-    relay_chain::{ANY_PORT, free_addresses},
+    node_process::{self, Processes},
+    relay_chain::ANY_PORT,
     report::{self, Distribution},
     usage::Usage,
 };
@@ -62,30 +64,32 @@ pub enum Work {
 }
 
 /// Starts the server. Returns it with its usage while it had no connection, and with so many connections.
-pub async fn start(work: Work, count: u32) -> Outcome<(NodeProcess, Usage, Vec<Connection>)> {
+pub async fn start(
+    processes: &mut Processes,
+    work: Work,
+    count: u32,
+) -> Outcome<(Child, Usage, Vec<Connection>)> {
     let authority = Authority::new()?;
     let pair = authority.issue(NAME)?;
     let spec = Spec {
-        listen: free_addresses(1)?[0],
+        listen: processes.ports.take()?,
         certificate: pair.certificate,
         key: pair.key,
         work,
     };
-    let file = tempfile::NamedTempFile::new().map_err(Failure::failed)?;
-    serde_json::to_writer(&file, &spec).map_err(Failure::failed)?;
-    let server = NodeProcess::start(NAME, "broadcast", file.path())?;
-    let empty = server.usage()?;
+    let server = processes.start(NAME, "broadcast", &spec).await?;
+    let empty = Usage::of_child(&server)?;
     let connections = connect(&authority.pem(), spec.listen, count).await;
     Ok((server, empty, connections.map_err(Failure::failed)?))
 }
 
 pub async fn run(subscribers: u32, load: &Load) -> Outcome<Value> {
     let (size, group) = (load.size as usize, load.group);
-    let (server, empty, connections) =
-        start(Work::Broadcast { size, group }, 1 + subscribers).await?;
-    let before = server.usage()?;
+    let (mut processes, work) = (Processes::new()?, Work::Broadcast { size, group });
+    let (server, empty, connections) = start(&mut processes, work, 1 + subscribers).await?;
+    let before = Usage::of_child(&server)?;
     let latency = measure(&connections, load).await.map_err(Failure::failed)?;
-    let after = server.usage()?;
+    let after = Usage::of_child(&server)?;
     let (cpu_us, delivered) = (after.cpu_us - before.cpu_us, latency.count());
     Ok(report::report(
         0,
@@ -154,8 +158,8 @@ async fn receive(
 
 /// The server's process. It ends with its standard input.
 pub fn serve(spec: &Path) -> Outcome {
-    let listen = || -> Fallible {
-        let spec: Spec = serde_json::from_slice(&fs::read(spec)?)?;
+    let (admin, spec) = node_process::read::<Spec>(spec)?;
+    let listen = || -> Fallible<_> {
         let config = ServerConfig::with_single_cert(
             vec![CertificateDer::from_pem_slice(spec.certificate.as_bytes())?],
             PrivateKeyDer::from_pem_slice(spec.key.as_bytes())?,
@@ -168,11 +172,10 @@ pub fn serve(spec: &Path) -> Outcome {
         let runtime = runtime.enable_all().build()?;
         let _inside = runtime.enter();
         runtime.spawn(accept(endpoint(Some(config), spec.listen)?, spec.work));
-        println!("{LISTENING}");
-        io::copy(&mut io::stdin(), &mut io::sink())?;
-        Ok(())
+        Ok(runtime)
     };
-    listen().map_err(Failure::failed)
+    let runtime = listen().map_err(Failure::failed)?;
+    runtime.block_on(node_process::serve(admin, || true))
 }
 
 /// Its socket has a relay's buffers: the default ones drop parts of key frames.

@@ -1,15 +1,11 @@
 //! Latency and CPU time that each additional relay adds: compares a row of `hops` relays with a single one.
 
-use std::time::Duration;
-
 use longspan_command::Outcome;
 use longspan_proto::ids::Region;
 use serde_json::{Value, json};
 
-use super::{
-    fanout,
-    load::{self, Load, Received, Source},
-    relay_chain::{ORIGIN, RelayChain},
+use crate::{
+    load::{self, Load, Received},
     report,
 };
 
@@ -26,8 +22,8 @@ pub struct Args {
 }
 
 pub async fn run(args: &Args) -> Outcome<Value> {
-    let (short, short_cpu_us) = measure(1, args).await?;
-    let (long, long_cpu_us) = measure(args.hops, args).await?;
+    let short = measure(1, args).await?;
+    let long = measure(args.hops, args).await?;
     let additional_hops = f64::from(args.hops - 1);
     let frames = long.sent.max(1) as f64;
     let (short_latency, long_latency) = (short.latency.json(), long.latency.json());
@@ -50,7 +46,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
                 "n": long_latency["n"],
             },
             // A relay in the middle forwards each frame once.
-            "cpu_us_per_hop": report::round((long_cpu_us as f64 - short_cpu_us as f64) / additional_hops / frames, 2),
+            "cpu_us_per_hop": report::round((long.cost.cpu_us as f64 - short.cost.cpu_us as f64) / additional_hops / frames, 2),
             "latency_ms_one": short_latency,
             "latency_ms_all": long_latency,
             "lost": short.lost + long.lost,
@@ -59,35 +55,11 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     ))
 }
 
-/// Runs a row of relays. Returns what the subscribers received, and the CPU time of the relays in µs.
-async fn measure(hops: u32, args: &Args) -> Outcome<(Received, u64)> {
+/// Runs a row of relays.
+async fn measure(hops: u32, args: &Args) -> Outcome<Received> {
     let regions: Vec<Region> = (1..=hops)
         .map(|i| Region::new(&format!("region-{i}")).expect("a name"))
         .collect();
-    let relays = RelayChain::start(&regions, None)?;
-    let origin = relays.edge(ORIGIN, 0).await?;
-    let edges = fanout::receivers(&relays, regions.len() - 1, args.subscribers).await?;
-    let track = load::track("chain");
-    let source = Source::start(
-        origin.handle.publish(track.clone()),
-        args.load.frame_sizes(),
-    );
-    let subscriptions = edges
-        .iter()
-        .map(|edge| load::subscribe(&edge.handle, track.clone()));
-    eprintln!(
-        "{hops} relays in a chain: measuring for {:?}",
-        Duration::from_secs(args.load.seconds)
-    );
-    let mut cpu_us = Vec::new();
-    let received = load::measure(&source, &args.load, subscriptions.collect(), || {
-        cpu_us.push(relays.cpu_us()?);
-        Ok(())
-    })
-    .await?;
-    let cpu_time = cpu_us
-        .last()
-        .zip(cpu_us.first())
-        .map_or(0, |(after, before)| after - before);
-    Ok((received, cpu_time))
+    eprintln!("{hops} relays in a chain");
+    load::measure(&regions, args.subscribers, &args.load).await
 }

@@ -15,17 +15,12 @@ use tokio::{
 
 use crate::{
     audience::{Audience, Counts},
+    loopback::{Config, Loopback},
     report,
-    room_log::{
-        backbone::{Layout, LocalBackbone, Options},
-        counters::Counters,
-        low_priority::lower_priority,
-        members::Members,
-    },
+    room_log::{counters::Counters, low_priority::lower_priority, members::Members},
     rtmp_publisher::Publisher,
     usage::Usage,
-    viewer_fanout::Protocol,
-    viewers::{self, Server},
+    viewers::{self, Protocol, Server},
 };
 
 /// Each has a relay and two edges. The teacher is at the first edge of the first.
@@ -89,18 +84,18 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     if let Some(why) = open_files::shortfall(students.students as usize) {
         return Err(Failure::failed(why));
     }
-    let layout = Layout {
+    let config = Config {
         regions: &REGIONS,
         has_delays: true,
-        ..Layout::default()
+        edges: EDGES,
+        ..Config::default()
     };
     // The nodes inherit it, and so have the priority of the members. Otherwise their many threads starve the load on a
     // small machine, and the figures are those of late clients.
     if students.students >= LARGE_CLASS {
         lower_priority();
     }
-    let dir = std::env::temp_dir();
-    let backbone = LocalBackbone::start_in(&layout, EDGES, &dir, &Options::default()).await?;
+    let backbone = Loopback::start(config).await?;
     let mut teacher = Publisher::start(&backbone.rtmp[0], STREAM).await?;
     teacher.pad_to(f64::from(args.kbps) * 1e3)?;
     let figures = tokio::select! {
@@ -109,11 +104,11 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     };
     drop(teacher);
     // An edge that does not stop in time is killed, and the figures stay valid.
-    let _ = backbone.end().await;
+    let _ = backbone.nodes.stop().await;
     Ok(report::report(0, figures?))
 }
 
-async fn measure(args: &Args, backbone: &LocalBackbone) -> Outcome<Value> {
+async fn measure(args: &Args, backbone: &Loopback) -> Outcome<Value> {
     let (students, edges) = (&args.students, &backbone.edges);
     backbone.set_mode(ROOM, &args.mode).await?;
     wait_for_lesson(&edges[0]).await?;
@@ -153,9 +148,9 @@ async fn measure(args: &Args, backbone: &LocalBackbone) -> Outcome<Value> {
     };
     let kill = async {
         sleep(Duration::from_secs(args.kill_after)).await;
-        let was_leader = backbone.leader().await.as_deref() == Some(RELAY);
+        let was_leader = backbone.log_leader().await.as_deref() == Some(RELAY);
         let behind = edges_behind_relay(backbone).await;
-        backbone.kill(RELAY).await?;
+        backbone.nodes.kill(RELAY).await?;
         // Before the first students leave.
         sleep_until(began + Duration::from_secs(students.join_seconds + students.seconds)).await;
         let (after, took_us) = (
@@ -175,7 +170,7 @@ async fn measure(args: &Args, backbone: &LocalBackbone) -> Outcome<Value> {
 }
 
 /// How many edges receive the lesson over [`RELAY`].
-async fn edges_behind_relay(backbone: &LocalBackbone) -> usize {
+async fn edges_behind_relay(backbone: &Loopback) -> usize {
     let is_behind = |(_, state): &&(String, Value)| {
         let tracks = state["tracks"].as_array().into_iter().flatten();
         let mut chains = tracks.filter_map(|track| track["chain"].as_array());
@@ -244,7 +239,7 @@ impl Students {
             audience.add(Server::plain(edge), STREAM.to_owned());
         }
         sleep_until(began + joining + Duration::from_secs(self.seconds)).await;
-        let cpu_us = Usage::of(std::process::id()).map_or(0, |it| it.cpu_us);
+        let cpu_us = Usage::own().cpu_us;
         Ok(json!({
             "flv": figures(flv.count(), &flv.take()),
             "hls": figures(hls.count(), &hls.take()),

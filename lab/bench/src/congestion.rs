@@ -2,39 +2,30 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    ops::Range,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
-use bytes::{Buf, BufMut, BytesMut};
-use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_lab::world::Everywhere;
-use longspan_proto::{
-    ids::{Region, Track, TrackId},
-    wire::{Flags, Frame, Priority},
-};
+use longspan_proto::wire::{Frame, Priority};
 use longspan_relay::{
-    forward::LocalEvent,
     node::{Publisher, Subscription},
-    repair::{self, policy::Mode},
+    repair::policy::Mode,
 };
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::{
-    sync::watch,
-    task::JoinSet,
-    time::{MissedTickBehavior, interval},
-};
+use tokio::task::JoinSet;
 
-use super::{
-    load,
-    node_spec::Controller,
-    relay_chain::{EmulationOptions, ORIGIN, RelayChain},
+use crate::{
+    frames::{self, Shape, Stamp},
+    load::{self, FIRST_FRAME_TIMEOUT, LATE_FRAME_TIMEOUT, Started},
+    node_spec::{Controller, Tuning},
+    regions,
+    relay_chain::{Emulation, RelayChain},
     report::{self, Distribution},
+    wait,
 };
 
 #[derive(Debug, Clone, clap::Args)]
@@ -59,25 +50,18 @@ pub struct Args {
     seed: u64,
 }
 
-/// Video frames per second and per group, and bytes of a key frame.
-const FPS: u64 = 30;
-const GROUP_FRAMES: u64 = 60;
-const KEY_BYTES: usize = 80_000;
-/// Audio frames per second (AAC at 48 kHz) and per group, and bytes of each.
-const AUDIO_FPS: u64 = 48;
-const AUDIO_BYTES: usize = 300;
-/// Bytes of each other video frame, so that the sum is 2.5 Mbit/s.
-const DELTA_BYTES: usize = (625_000 - KEY_BYTES - 2 * AUDIO_FPS as usize * AUDIO_BYTES) / 59;
+/// AAC at 48 kHz.
+const AUDIO: Shape = Shape::uniform("audio", 48, 48, 300);
+/// With the audio it has 2.5 Mbit/s.
+const VIDEO: Shape = Shape {
+    size: (625_000 - 80_000 - 2 * AUDIO.fps * AUDIO.size) / 59,
+    ..Shape::video(2_500)
+};
 /// A frame is late if it takes this much longer than the one-way delay.
 const MAX_QUEUEING: Duration = Duration::from_millis(250);
-/// Bytes of the send time, in µs since the run began.
-const STAMP: usize = 8;
-/// Time limit for the first frame of each track, and the wait after it before the measurement.
-const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The wait after the first frame of each track, before the measurement.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// Frames that arrive later than this after the last one was sent count as lost.
-const LATE_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
-const VIEWER: &str = "viewer";
 /// Any two different regions would do.
 const REGIONS: [&str; 2] = ["cn-beijing", "sg"];
 
@@ -105,42 +89,24 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     ))
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
-    Audio,
-    Key,
-    Delta,
-}
-
-impl Kind {
-    const ALL: [Kind; 3] = [Kind::Audio, Kind::Key, Kind::Delta];
-
-    fn name(self) -> &'static str {
-        match self {
-            Kind::Audio => "audio",
-            Kind::Key => "video_key",
-            Kind::Delta => "video_delta",
-        }
-    }
-
-    fn of(priority: Priority) -> Kind {
-        match priority {
-            Priority::VideoKey => Kind::Key,
-            Priority::VideoDelta => Kind::Delta,
-            _ => Kind::Audio,
-        }
+/// The kind of a frame, as the report names it.
+fn kind(priority: Priority) -> &'static str {
+    match priority {
+        Priority::VideoKey => "video_key",
+        Priority::VideoDelta => "video_delta",
+        _ => "audio",
     }
 }
 
 /// Shared by all publishers and subscribers of a run.
 struct Run {
     began: Instant,
-    /// Frames that were sent in this range are measured, in µs since the run began.
-    from_us: AtomicU64,
-    until_us: AtomicU64,
+    /// Frames that were sent in this range are measured.
+    measured: OnceLock<Range<Duration>>,
     /// Frames with a higher latency are late.
-    late_after_us: u64,
-    receive: Mutex<BTreeMap<Kind, KindCounts>>,
+    late_after: Duration,
+    started: Started,
+    counts: Mutex<BTreeMap<&'static str, KindCounts>>,
 }
 
 #[derive(Default)]
@@ -153,55 +119,40 @@ struct KindCounts {
 }
 
 impl Run {
-    fn now_us(&self) -> u64 {
-        self.began.elapsed().as_micros() as u64
-    }
-
-    fn is_measured(&self, sent_us: u64) -> bool {
-        let from = self.from_us.load(Ordering::Relaxed);
-        (from..self.until_us.load(Ordering::Relaxed)).contains(&sent_us)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Kind, KindCounts>> {
-        self.receive.lock()
+    fn is_measured(&self, sent: Duration) -> bool {
+        let measured = self.measured.get();
+        measured.is_some_and(|range| range.contains(&sent))
     }
 
     /// Counts a frame, and returns its send time. Both happen under the lock: a frame of the measurement must not be counted
     /// after the run has found none outstanding.
-    fn send(&self, kind: Kind) -> u64 {
-        let mut all = self.lock();
-        let at_us = self.now_us();
-        if self.is_measured(at_us) {
-            all.entry(kind).or_default().sent += 1;
+    fn send(&self, priority: Priority) -> Duration {
+        let mut all = self.counts.lock();
+        // As exact as its stamp.
+        let sent = Duration::from_micros(self.began.elapsed().as_micros() as u64);
+        if self.is_measured(sent) {
+            all.entry(kind(priority)).or_default().sent += 1;
         }
-        at_us
+        sent
     }
 
     fn receive(&self, frame: Frame) {
-        let kind = Kind::of(frame.priority);
-        let bytes = frame.payload.len() as u64;
-        let mut payload = frame.payload;
-        if payload.len() < STAMP {
+        let stamp = Stamp::read(&frame.payload);
+        let Some(stamp) = stamp.filter(|stamp| self.is_measured(stamp.sent)) else {
             return;
-        }
-        let sent = payload.get_u64();
-        if !self.is_measured(sent) {
-            return;
-        }
-        let took = self.now_us().saturating_sub(sent);
-        let mut all = self.lock();
-        let counts = all.entry(kind).or_default();
+        };
+        let took = self.began.elapsed().saturating_sub(stamp.sent);
+        let mut all = self.counts.lock();
+        let counts = all.entry(kind(frame.priority)).or_default();
         counts.delivered += 1;
-        counts.bytes += bytes;
-        counts.late += u64::from(took > self.late_after_us);
-        counts
-            .latency
-            .get_or_insert_with(Distribution::new)
-            .record_us(took);
+        counts.bytes += frame.payload.len() as u64;
+        counts.late += u64::from(took > self.late_after);
+        counts.latency.get_or_insert_default().record(took);
     }
 
     fn outstanding(&self) -> u64 {
-        self.lock()
+        self.counts
+            .lock()
             .values()
             .map(|s| s.sent.saturating_sub(s.delivered))
             .sum()
@@ -214,73 +165,48 @@ async fn run_controller(
     controller: Controller,
 ) -> Outcome<Value> {
     let rtt = Duration::from_millis(args.rtt);
-    let regions = REGIONS.map(|name| Region::new(name).expect("a name"));
-    let edges = [(ORIGIN, 0), (VIEWER, 1)];
-    let relays = RelayChain::start(
-        &regions,
-        Some(EmulationOptions {
-            everywhere,
-            seed: args.seed,
-            edges: &edges,
-            rtt: Some(rtt),
-            controller,
-            // Parity would hide what the controllers do.
-            repair: repair::Config {
-                forced: Some(Mode::Streams),
-                ..repair::Config::default()
-            },
-            second_path: None,
-        }),
-    )?;
-    let origin = relays.edge(ORIGIN, 0).await?;
-    let viewer = relays.edge(VIEWER, 1).await?;
+    let emulation = Emulation {
+        everywhere,
+        seed: args.seed,
+        rtt: Some(rtt),
+        second_path: None,
+    };
+    let mut tuning = Tuning {
+        controller,
+        ..Tuning::default()
+    };
+    // Parity would hide what the controllers do.
+    tuning.repair.forced = Some(Mode::Streams);
+    let relays = RelayChain::start(&regions(&REGIONS), Some(emulation), tuning).await?;
+    let (origin, viewer) = (relays.origin().await?, relays.viewer().await?);
     let run = Arc::new(Run {
         began: Instant::now(),
-        from_us: AtomicU64::new(u64::MAX),
-        until_us: AtomicU64::new(u64::MAX),
-        late_after_us: (rtt / 2 + MAX_QUEUEING).as_micros() as u64,
-        receive: Mutex::default(),
+        measured: OnceLock::new(),
+        late_after: rtt / 2 + MAX_QUEUEING,
+        started: Started::default(),
+        counts: Mutex::default(),
     });
+
     let mut tasks = JoinSet::new();
-    let (receiving, mut receiving_count) = watch::channel(0u32);
-    let receiving = Arc::new(receiving);
-    for lesson in 0..args.lessons {
-        // The golden ratio spreads the lessons evenly over the time of a group.
-        let share = (f64::from(lesson) * 0.618_033_988_75).fract();
-        let start_delay = Duration::from_secs(2).mul_f64(share);
-        for kind in [Kind::Audio, Kind::Key] {
-            let track = track(lesson, kind);
+    for lesson in 0..args.lessons.into() {
+        for shape in [AUDIO, VIDEO] {
+            let track = frames::track("bench", &format!("lesson-{lesson}"), shape.name);
             let publisher = origin.handle.publish(track.clone());
-            tasks.spawn(send(run.clone(), publisher, kind, start_delay));
-            let subscription = load::subscribe(&viewer.handle, track);
-            tasks.spawn(receive(run.clone(), subscription, receiving.clone()));
+            tasks.spawn(send(run.clone(), publisher, shape, frames::offset(lesson)));
+            tasks.spawn(receive(run.clone(), load::subscribe(&viewer.handle, track)));
         }
     }
-    let expected = 2 * args.lessons;
-    let all = tokio::time::timeout(
-        FIRST_FRAME_TIMEOUT,
-        receiving_count.wait_for(|n| *n >= expected),
-    )
-    .await
-    .is_ok();
-    if !all {
-        return Err(Failure::failed(format!(
-            "{} of {expected} tracks delivered a frame within {FIRST_FRAME_TIMEOUT:?}",
-            *receiving_count.borrow()
-        )));
-    }
+    let tracks = 2 * args.lessons;
+    run.started.wait(tracks, FIRST_FRAME_TIMEOUT).await?;
     tokio::time::sleep(WARM_UP).await;
-    relays.link_reports(0);
-    let from = run.now_us();
-    run.until_us
-        .store(from + args.seconds * 1_000_000, Ordering::Relaxed);
-    run.from_us.store(from, Ordering::Relaxed);
-    tokio::time::sleep(Duration::from_secs(args.seconds)).await;
-    let reports = relays.link_reports(0);
-    let deadline = Instant::now() + LATE_FRAME_TIMEOUT;
-    while run.outstanding() > 0 && Instant::now() < deadline {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+
+    let earlier = relays.link_reports().len();
+    let (from, duration) = (run.began.elapsed(), Duration::from_secs(args.seconds));
+    run.measured.get_or_init(|| from..from + duration);
+    tokio::time::sleep(duration).await;
+    let reports = relays.link_reports().split_off(earlier);
+    let is_complete = async || run.outstanding() == 0;
+    wait::until(LATE_FRAME_TIMEOUT, POLL_INTERVAL, is_complete).await;
     tasks.shutdown().await;
     Ok(json!({
         "frames": frames(&run, args.seconds),
@@ -288,75 +214,27 @@ async fn run_controller(
     }))
 }
 
-fn track(lesson: u32, kind: Kind) -> TrackId {
-    let mut track = load::track(&format!("lesson-{lesson}"));
-    if kind == Kind::Audio {
-        track.track = Track::new("audio").expect("a name");
-    }
-    track
-}
-
 /// Publishes the video or audio of a lesson until the task is aborted.
-async fn send(run: Arc<Run>, publisher: Publisher, kind: Kind, start_delay: Duration) {
+async fn send(run: Arc<Run>, publisher: Publisher, shape: Shape, start_delay: Duration) {
     tokio::time::sleep(start_delay).await;
-    let (fps, group) = match kind {
-        Kind::Audio => (AUDIO_FPS, AUDIO_FPS),
-        _ => (FPS, GROUP_FRAMES),
-    };
-    let mut tick = interval(Duration::from_secs(1) / fps as u32);
-    // After a delay the missing frames are sent at once: the rate is part of the measurement.
-    tick.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    for n in 0u64.. {
-        tick.tick().await;
-        let timestamp = n * 1_000_000 / fps;
-        let first = n % group == 0;
-        if first {
-            publisher.group(n / group, timestamp, unix_micros());
-        }
-        let (priority, size) = match (kind, first) {
-            (Kind::Audio, _) => (Priority::Realtime, AUDIO_BYTES),
-            (_, true) => (Priority::VideoKey, KEY_BYTES),
-            (_, false) => (Priority::VideoDelta, DELTA_BYTES),
-        };
-        let mut payload = BytesMut::zeroed(size);
-        (&mut payload[..STAMP]).put_u64(run.send(Kind::of(priority)));
-        let frame = Frame {
-            timestamp,
-            flags: Flags {
-                key: first,
-                ..Flags::default()
-            },
-            priority,
-            payload: payload.freeze(),
-        };
-        publisher.frame(frame);
-    }
+    let sending = |priority| run.send(priority);
+    shape.publish(publisher, sending).await;
 }
 
-async fn receive(
-    run: Arc<Run>,
-    mut subscription: Subscription,
-    receiving: Arc<watch::Sender<u32>>,
-) {
-    let mut first = true;
-    while let Some(event) = subscription.next().await {
-        if let LocalEvent::Frame { frame, .. } = event {
-            if std::mem::take(&mut first) {
-                receiving.send_modify(|n| *n += 1);
-            }
-            run.receive(frame);
-        }
+async fn receive(run: Arc<Run>, mut subscription: Subscription) {
+    if load::next_frame(&mut subscription).await.is_some() {
+        run.started.add();
+    }
+    while let Some(frame) = load::next_frame(&mut subscription).await {
+        run.receive(frame);
     }
 }
 
 fn frames(run: &Run, seconds: u64) -> Value {
-    let all = run.lock();
+    let all = run.counts.lock();
     let mut kinds = serde_json::Map::new();
     let (mut bytes, mut sent, mut late) = (0, 0, 0);
-    for kind in Kind::ALL {
-        let Some(receive) = all.get(&kind) else {
-            continue;
-        };
+    for (&kind, receive) in all.iter() {
         let lost = receive.sent.saturating_sub(receive.delivered);
         (bytes, sent, late) = (
             bytes + receive.bytes,
@@ -365,7 +243,7 @@ fn frames(run: &Run, seconds: u64) -> Value {
         );
         let share = (receive.late + lost) as f64 / receive.sent.max(1) as f64;
         kinds.insert(
-            kind.name().to_owned(),
+            kind.to_owned(),
             json!({
                 "latency_ms": receive.latency.as_ref().map(Distribution::json),
                 "lost": lost,
@@ -429,12 +307,9 @@ mod tests {
 
     #[test]
     fn a_lesson_is_two_and_a_half_megabit() {
-        let group = KEY_BYTES
-            + (GROUP_FRAMES as usize - 1) * DELTA_BYTES
-            + 2 * AUDIO_FPS as usize * AUDIO_BYTES;
-        let bits_per_s = group as f64 * 8.0 / 2.0;
+        let bits_per_s = VIDEO.bits_per_s() + AUDIO.bits_per_s();
         assert!((bits_per_s / 2.5e6 - 1.0).abs() < 0.001, "{bits_per_s}");
-        assert_eq!(GROUP_FRAMES, 2 * FPS);
+        assert_eq!(VIDEO.group, 2 * VIDEO.fps);
     }
 
     #[test]

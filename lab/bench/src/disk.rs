@@ -48,7 +48,7 @@ pub fn sync(dir: &Path, size: usize, count: u32) -> io::Result<Distribution> {
     for round in took.chunks_exact(FILES) {
         let mut round: Vec<_> = round.to_vec();
         round.sort();
-        all.record_us(round[FILES / 2].as_micros() as u64);
+        all.record(round[FILES / 2]);
     }
     Ok(all)
 }

@@ -8,10 +8,14 @@ use std::{
 };
 
 use longspan_clock::unix_seconds;
-use longspan_command::{Failure, Outcome, jwt_keys::write_private};
+use longspan_command::{
+    Failure, Outcome,
+    jwt_keys::write_private,
+    local::{child::Spec, nodes::Nodes},
+};
 use parking_lot::Mutex;
 use tempfile::TempDir;
-use tokio::{process::Command, time::sleep};
+use tokio::time::sleep;
 
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 /// libfaketime reads the offset again at a process's first look at the clock in each real second.
@@ -55,20 +59,23 @@ impl FakeClock {
         )
     }
 
-    pub fn apply_to(&self, command: &mut Command) {
-        command
-            .env("LD_PRELOAD", &self.library)
-            .env("FAKETIME_TIMESTAMP_FILE", self.dir.path().join("offset"))
-            .env("FAKETIME_CACHE_DURATION", "0")
-            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+    pub fn apply_to(&self, spec: &mut Spec) {
+        let offset = self.dir.path().join("offset");
+        spec.env.extend([
+            ("LD_PRELOAD", Some(self.library.clone().into())),
+            ("FAKETIME_TIMESTAMP_FILE", Some(offset.into())),
+            ("FAKETIME_CACHE_DURATION", Some("0".into())),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", Some("1".into())),
             // Its steps are meant.
-            .env("LONGSPAN_CONTROLLER_RETENTION_HOLD_HOURS", "0")
-            .env_remove("FAKETIME");
+            ("LONGSPAN_CONTROLLER_RETENTION_HOLD_HOURS", Some("0".into())),
+            ("FAKETIME", None),
+        ]);
     }
 
     /// A process that is killed leaves libfaketime's shared memory behind. Dropping the clock removes it.
-    pub fn clean_up_after(&self, pid: u32) {
-        self.pids.lock().push(pid);
+    pub fn clean_up_after(&self, nodes: &Nodes) {
+        let pids = nodes.list().into_iter().map(|child| child.pid);
+        self.pids.lock().extend(pids);
     }
 }
 

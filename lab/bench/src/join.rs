@@ -12,10 +12,11 @@ use longspan_proto::ids::Region;
 use longspan_relay::{forward::LocalEvent, node::Subscription, quic::limits::INITIAL_WINDOW};
 use serde_json::{Value, json};
 
-use super::{
-    load::{self, FrameSizes, Source},
-    node_spec::Controller,
-    relay_chain::{EmulationOptions, ORIGIN, RelayChain},
+use crate::{
+    frames::{self, Shape},
+    load::{self, Source},
+    node_spec::{Controller, Tuning},
+    relay_chain::{Emulation, RelayChain},
     report::{self, Distribution},
 };
 
@@ -44,15 +45,9 @@ pub struct Args {
 
 const MAX_PATH: usize = 5;
 /// 2.5 Mbit/s at 30 frames/s, with a key frame of 80 KB every 2 s.
-const FRAMES: FrameSizes = FrameSizes {
-    fps: 30,
-    group: 60,
-    key: 80_000,
-    size: (625_000 - 80_000) / 59,
-};
+const FRAMES: Shape = Shape::video(2_500);
 /// Time limit for the key frame.
 const TIMEOUT: Duration = Duration::from_secs(20);
-const VIEWER: &str = "viewer";
 
 pub async fn run(args: &Args) -> Outcome<Value> {
     let rtt = path_rtt(&args.path)?;
@@ -67,8 +62,8 @@ pub async fn run(args: &Args) -> Outcome<Value> {
             trial + 1,
             args.trials
         );
-        cold.record_us(first.as_micros() as u64);
-        warm.record_us(second.as_micros() as u64);
+        cold.record(first);
+        warm.record(second);
     }
     Ok(report::report(
         args.seed,
@@ -91,28 +86,23 @@ async fn run_trial(
     controller: Controller,
     seed: u64,
 ) -> Outcome<(Duration, Duration)> {
-    let last = path.len() - 1;
-    let edges = [(ORIGIN, 0), (VIEWER, last)];
-    let relays = RelayChain::start(
-        path,
-        Some(EmulationOptions {
-            repair: Default::default(),
-            second_path: None,
-            everywhere,
-            seed,
-            edges: &edges,
-            rtt: None,
-            controller,
-        }),
-    )?;
-    let origin = relays.edge(ORIGIN, 0).await?;
-    let viewer = relays.edge(VIEWER, last).await?;
+    let emulation = Emulation {
+        everywhere,
+        seed,
+        rtt: None,
+        second_path: None,
+    };
+    let tuning = Tuning {
+        controller,
+        ..Tuning::default()
+    };
+    let relays = RelayChain::start(path, Some(emulation), tuning).await?;
+    let (origin, viewer) = (relays.origin().await?, relays.viewer().await?);
     let track = load::track("join");
     let source = Source::start(origin.handle.publish(track.clone()), FRAMES);
-    // Publishes a whole group first, in which the links measure themselves. The golden ratio spreads the join
-    // times of the trials evenly over a group.
-    let share = ((seed % 1_000_000) as f64 * 0.618_033_988_75).fract();
-    let frames = f64::from(FRAMES.group) * (1.0 + share);
+    // Publishes a whole group first, in which the links measure themselves. The trials join all over the next.
+    let frames =
+        f64::from(FRAMES.group) + f64::from(FRAMES.fps) * frames::offset(seed).as_secs_f64();
     source.sent(frames as u64).await?;
     let (first, subscription) =
         newest_key_frame(|| load::subscribe(&viewer.handle, track.clone())).await?;
@@ -173,40 +163,20 @@ fn path_rtt(path: &[Region]) -> Outcome<Duration> {
 mod tests {
     use super::*;
 
-    fn path(names: &[&str]) -> Vec<Region> {
-        names
-            .iter()
-            .map(|name| Region::new(name).unwrap())
-            .collect()
-    }
-
     #[test]
     fn the_path_includes_the_links_of_both_edges() {
-        let rtt = path_rtt(&path(&["cn-beijing", "cn-shanghai", "hk", "sg"])).unwrap();
+        let rtt = path_rtt(&crate::regions(&["cn-beijing", "cn-shanghai", "hk", "sg"])).unwrap();
         assert_eq!(rtt, Duration::from_millis(110 + 38 + 33 + 1));
     }
 
     #[test]
     fn invalid_paths_are_refused() {
-        let why = |names: &[&str]| path_rtt(&path(names)).unwrap_err().to_string();
+        let why = |names: &[&str]| path_rtt(&crate::regions(names)).unwrap_err().to_string();
         assert_eq!(why(&["sg"]), "--path lists 1 regions; expected 2 to 5");
         assert_eq!(
             why(&["sg", "cn-bejing"]),
             "unknown region cn-bejing (did you mean cn-beijing?)"
         );
         assert_eq!(why(&["sg", "hk", "sg"]), "--path lists sg twice");
-    }
-
-    const GROUP: Duration = Duration::from_secs(2);
-
-    #[test]
-    fn the_load_is_two_and_a_half_megabit() {
-        let group = FRAMES.key + (FRAMES.group - 1) * FRAMES.size;
-        let bits_per_s = f64::from(group) * 8.0 / GROUP.as_secs_f64();
-        assert!((bits_per_s / 2.5e6 - 1.0).abs() < 0.001, "{bits_per_s}");
-        assert_eq!(
-            u64::from(FRAMES.group),
-            u64::from(FRAMES.fps) * GROUP.as_secs()
-        );
     }
 }

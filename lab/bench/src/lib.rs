@@ -4,14 +4,17 @@
 //! the latest results. The modules are named after the benches, apart from these:
 //!
 //! * `testbed`: a whole backbone in an emulated network.
-//! * `cluster`: etcd, controllers and nodes on loopback; `fake_clock` sets their date.
+//! * `loopback`: the same on loopback. Both are a `longspan_command::local::backbone`, with `etcd` if they need one;
+//!   `fake_clock` sets the date.
 //! * `relay_chain`, `node_spec`, `node_process`: relays in a row without a controller.
-//! * `load`: publishes frames and measures what arrives; `webrtc` does both for browsers' protocol, and
+//! * `embedded_edge`: an edge inside this process. `runtime`: threads for its tasks. `wait`: polling.
+//! * `load`: publishes `frames` and measures what arrives; `webrtc` does both for browsers' protocol, and
 //!   `rtmp_publisher` publishes as an encoder does.
 //! * `viewers`: light RTMP, FLV and HLS viewers; `viewer_fanout` measures them at an edge or a `peer_server`.
+//! * `member_socket`: the WebSocket of a member of a room.
 //! * `audience`: viewers that retry and stall as players do.
 //! * `broadcast`: the server of `floor --quic`, and its load; `plain_trunk`: the same for `--lessons`.
-//! * `report`, `usage`, `disk`: figures, CPU time and memory, disk writes.
+//! * `report`, `usage`, `cost`, `disk`: figures, CPU time and memory, disk writes. `svg`: what plots share.
 //! * `assertion`: the option `--assert`.
 
 mod assertion;
@@ -20,20 +23,25 @@ mod border;
 mod broadcast;
 mod chain;
 mod class;
-mod cluster;
 mod congestion;
 mod control;
+mod cost;
 mod disk;
 mod economy;
 mod edge_lost;
+mod embedded_edge;
+mod etcd;
 mod failover;
 mod fake_clock;
 mod fanout;
 mod floor;
+mod frames;
 mod history;
 mod join;
 pub mod lab;
 mod load;
+mod loopback;
+mod member_socket;
 mod node_process;
 mod node_spec;
 mod overlay;
@@ -47,12 +55,15 @@ mod report;
 mod room_log;
 mod routes;
 mod rtmp_publisher;
+mod runtime;
+mod svg;
 mod testbed;
 mod transcode;
 mod trunk;
 mod usage;
 mod viewer_fanout;
 mod viewers;
+mod wait;
 mod webrtc;
 mod year;
 
@@ -60,6 +71,7 @@ use std::{path::PathBuf, process::exit};
 
 use longspan_command::{Context, Failure, Outcome, output, signals::Signals};
 use longspan_lab::tun::space;
+use longspan_proto::ids::Region;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -190,6 +202,12 @@ fn missing_feature(option: &str, feature: &str) -> Failure {
     Failure::failed(format!(
         "{option} is not available in this build; build with: cargo build --release --features {feature}"
     ))
+}
+
+/// For names in the code, which are valid.
+fn regions(names: &[&str]) -> Vec<Region> {
+    let region = |name: &&str| Region::new(name).expect("a name");
+    names.iter().map(region).collect()
 }
 
 fn block_on(bench: impl Future<Output = Outcome<Value>>) -> Outcome<Value> {

@@ -3,31 +3,30 @@
 
 use std::{
     collections::HashSet,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    ops::Range,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
-use bytes::{Buf, BufMut, BytesMut};
-use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_proto::{
-    ids::{Generation, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
-    wire::{Flags, Frame, Priority, Start},
+    ids::{NodeId, Region, TrackId},
+    wire::{Frame, Start},
 };
 use longspan_relay::{
     forward::LocalEvent,
     node::{Handle, Publisher, Subscription},
 };
-use tokio::{
-    sync::watch,
-    task::{JoinHandle, JoinSet},
-    time::MissedTickBehavior,
-};
+use tokio::{sync::watch, task::JoinSet, time::timeout};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{relay_chain::ORIGIN, report::Distribution};
+use crate::{
+    cost::{Cost, Meter},
+    frames::{self, Shape, Stamp},
+    node_spec::{ORIGIN, Tuning},
+    relay_chain::RelayChain,
+    report::Distribution,
+};
 
 /// The published track, and how long to measure.
 #[derive(Debug, Clone, clap::Args)]
@@ -46,46 +45,21 @@ pub struct Load {
     pub seconds: u64,
 }
 
-/// Frame rate and sizes of a published track.
-#[derive(Debug, Clone, Copy)]
-pub struct FrameSizes {
-    pub fps: u32,
-    pub group: u32,
-    /// Bytes of a group's first frame.
-    pub key: u32,
-    /// Bytes of each other frame.
-    pub size: u32,
-}
-
 impl Load {
-    pub fn frame_sizes(&self) -> FrameSizes {
-        FrameSizes {
-            fps: self.fps,
-            group: self.group,
-            key: self.size,
-            size: self.size,
-        }
+    pub fn shape(&self) -> Shape {
+        Shape::uniform("video", self.fps, self.group, self.size)
     }
 }
 
-/// Bytes of a frame's send time, in µs since the run began, and its number.
-const STAMP: usize = 16;
+/// Time limit until a subscription has a path.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for the first frame of each subscriber.
-const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(20);
+pub const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(20);
 /// Frames that arrive later than this after the last one was sent count as lost.
-const LATE_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
+pub const LATE_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn track(stream: &str) -> TrackId {
-    let room = RoomName {
-        tenant: Tenant::default_tenant(),
-        room: Room::new("bench").expect("a name"),
-    };
-    TrackId {
-        room,
-        stream: Stream::new(stream).expect("a name"),
-        track: Track::new("video").expect("a name"),
-        generation: Generation(1),
-    }
+    frames::track("bench", stream, "video")
 }
 
 /// Subscribes without a latency budget, so that late frames are measured and not dropped.
@@ -94,24 +68,68 @@ pub fn subscribe(handle: &Handle, track: TrackId) -> Subscription {
     handle.subscribe(track, origin, Start::Latest, Duration::ZERO)
 }
 
+/// Waits until all subscriptions have a path.
+pub async fn subscribed(subscriptions: &mut [Subscription]) -> Outcome {
+    for subscription in subscriptions {
+        let first = timeout(SUBSCRIBE_TIMEOUT, subscription.next()).await;
+        if !matches!(first, Ok(Some(LocalEvent::Path(_)))) {
+            return Err(Failure::failed(format!(
+                "the viewer cannot subscribe: {first:?}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// `None` at the end of the track.
+pub async fn next_frame(subscription: &mut Subscription) -> Option<Frame> {
+    loop {
+        if let LocalEvent::Frame { frame, .. } = subscription.next().await? {
+            return Some(frame);
+        }
+    }
+}
+
+/// Counts the receivers that have received anything. Clones share the count.
+#[derive(Clone, Default)]
+pub struct Started(watch::Sender<u32>);
+
+impl Started {
+    pub fn add(&self) {
+        self.0.send_modify(|count| *count += 1);
+    }
+
+    pub async fn wait(&self, expected: u32, limit: Duration) -> Outcome {
+        let mut count = self.0.subscribe();
+        let all = timeout(limit, count.wait_for(|count| *count >= expected)).await;
+        all.map(drop).map_err(|_| {
+            let count = *self.0.borrow();
+            Failure::failed(format!(
+                "{count} of {expected} subscribers received a frame within {limit:?}"
+            ))
+        })
+    }
+}
+
 /// Publishes frames at a constant rate until it is dropped.
 pub struct Source {
     began: Instant,
-    fps: u32,
     sent: watch::Receiver<u64>,
-    task: JoinHandle<()>,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl Source {
-    pub fn start(publisher: Publisher, frame_sizes: FrameSizes) -> Source {
+    pub fn start(publisher: Publisher, shape: Shape) -> Source {
         let began = Instant::now();
         let (sent_count, sent) = watch::channel(0);
-        let task = tokio::spawn(send(publisher, frame_sizes, began, sent_count));
+        let task = tokio::spawn(shape.publish(publisher, move |_| {
+            sent_count.send_modify(|count| *count += 1);
+            began.elapsed()
+        }));
         Source {
             began,
-            fps: frame_sizes.fps,
             sent,
-            task,
+            _task: AbortOnDropHandle::new(task),
         }
     }
 
@@ -125,63 +143,8 @@ impl Source {
     }
 }
 
-impl Drop for Source {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-async fn send(
-    publisher: Publisher,
-    frame_sizes: FrameSizes,
-    began: Instant,
-    sent_count: watch::Sender<u64>,
-) {
-    let mut tick = tokio::time::interval(Duration::from_secs(1) / frame_sizes.fps);
-    // After a delay the missing frames are sent at once: the rate is part of the measurement.
-    tick.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    for n in 0u64.. {
-        tick.tick().await;
-        let timestamp = n * 1_000_000 / u64::from(frame_sizes.fps);
-        let first = n % u64::from(frame_sizes.group) == 0;
-        if first {
-            publisher.group(n / u64::from(frame_sizes.group), timestamp, unix_micros());
-        }
-        let size = if first {
-            frame_sizes.key
-        } else {
-            frame_sizes.size
-        };
-        let mut payload = BytesMut::zeroed(size as usize);
-        let mut stamp = &mut payload[..STAMP];
-        stamp.put_u64(began.elapsed().as_micros() as u64);
-        stamp.put_u64(n);
-        let priority = if first {
-            Priority::VideoKey
-        } else {
-            Priority::VideoDelta
-        };
-        let flags = Flags {
-            key: first,
-            ..Flags::default()
-        };
-        publisher.frame(Frame {
-            timestamp,
-            flags,
-            priority,
-            payload: payload.freeze(),
-        });
-        sent_count.send_replace(n + 1);
-    }
-}
-
-/// The frames that are measured: `from..until`, by number.
-struct MeasuredRange {
-    from: AtomicU64,
-    until: AtomicU64,
-}
-
 /// What all subscribers received of the measured frames.
+#[derive(Default)]
 pub struct Received {
     /// Frames sent.
     pub sent: u64,
@@ -195,160 +158,89 @@ pub struct Received {
     pub latency: Distribution,
     /// Time in which the frames were sent.
     pub took: Duration,
+    /// Of the relays, until the last frame had arrived or its time limit was over.
+    pub cost: Cost,
 }
 
-/// Measures what all subscribers receive. Calls `on_boundary` when the measurement begins, and when the last
-/// frame has arrived or its time limit is over.
-pub async fn measure(
-    source: &Source,
-    load: &Load,
-    subscriptions: Vec<Subscription>,
-    mut on_boundary: impl FnMut() -> Outcome,
-) -> Outcome<Received> {
-    let range = Arc::new(MeasuredRange::default());
-    let expected = subscriptions.len() as u64;
-    let (receiving, mut first) = watch::channel(0u64);
-    let (stop, stopped) = watch::channel(false);
-    let receiving = Arc::new(receiving);
+/// Publishes at the first relay of a new chain, and measures what subscribers at the last one receive.
+pub async fn measure(regions: &[Region], subscribers: u32, load: &Load) -> Outcome<Received> {
+    let relays = RelayChain::start(regions, None, Tuning::default()).await?;
+    let origin = relays.origin().await?;
+    let empty = relays.usage()?;
+    eprintln!("connecting {subscribers} subscribers");
+    let edges = relays.receivers(subscribers).await?;
+    let source = Source::start(origin.handle.publish(track("load")), load.shape());
+    let run = Arc::new(Run::default());
     let mut tasks = JoinSet::new();
-    for subscription in subscriptions {
-        let receiver = Receiver {
-            subscription,
-            range: range.clone(),
-            began: source.began,
-        };
-        tasks.spawn(receiver.run(receiving.clone(), stopped.clone()));
+    for edge in &edges {
+        let subscription = subscribe(&edge.handle, track("load"));
+        tasks.spawn(receive(subscription, source.began, run.clone()));
     }
-    let all = tokio::time::timeout(FIRST_FRAME_TIMEOUT, first.wait_for(|n| *n >= expected))
-        .await
-        .is_ok();
-    if !all {
-        let count = *first.borrow();
-        return Err(Failure::failed(format!(
-            "{count} of {expected} subscribers received a frame within {FIRST_FRAME_TIMEOUT:?}"
-        )));
-    }
+    run.started.wait(subscribers, FIRST_FRAME_TIMEOUT).await?;
+
+    eprintln!("measuring for {} s", load.seconds);
     // Half a second ahead, so that all subscribers know the range before it begins.
-    let from = *source.sent.borrow() + u64::from(source.fps).div_ceil(2);
-    let until = from + u64::from(load.fps) * load.seconds;
-    range.until.store(until, Ordering::Release);
-    range.from.store(from, Ordering::Release);
+    let from = *source.sent.borrow() + u64::from(load.fps).div_ceil(2);
+    let sent = u64::from(load.fps) * load.seconds;
+    run.measured.get_or_init(|| from..from + sent);
     source.sent(from).await?;
-    on_boundary()?;
-    let began = Instant::now();
-    source.sent(until).await?;
-    let took = began.elapsed();
-    let deadline = tokio::time::Instant::now() + LATE_FRAME_TIMEOUT;
-    let sent = until - from;
-    let mut received = Received {
+    let (meter, began) = (Meter::start(empty, relays.usage()?), Instant::now());
+    source.sent(from + sent).await?;
+    let mut all = Received {
         sent,
-        delivered: 0,
-        lost: 0,
-        repeated: 0,
-        latency: Distribution::new(),
-        took,
+        took: began.elapsed(),
+        ..Received::default()
     };
-    loop {
-        match tokio::time::timeout_at(deadline, tasks.join_next()).await {
-            Ok(None) => break,
-            Ok(Some(counts)) => received.add(&counts.map_err(Failure::failed)?),
-            Err(_) => {
-                stop.send_replace(true);
-                while let Some(counts) = tasks.join_next().await {
-                    received.add(&counts.map_err(Failure::failed)?);
-                }
-                break;
-            }
-        }
+    let _deadline = AbortOnDropHandle::new(tokio::spawn(async move {
+        tokio::time::sleep(LATE_FRAME_TIMEOUT).await;
+        run.stop.cancel();
+    }));
+    while let Some(received) = tasks.join_next().await {
+        let (latency, repeated) = received.map_err(Failure::failed)?;
+        all.latency.add(&latency);
+        all.repeated += repeated;
     }
-    on_boundary()?;
-    Ok(received)
+    all.cost = meter.stop(relays.usage()?);
+    all.delivered = all.latency.count();
+    all.lost = sent * u64::from(subscribers) - all.delivered;
+    Ok(all)
 }
 
-impl Received {
-    fn add(&mut self, counts: &ReceiverCounts) {
-        self.delivered += counts.delivered;
-        self.lost += self.sent - counts.delivered;
-        self.repeated += counts.repeated;
-        self.latency.add(&counts.latency);
-    }
+/// Shared by all subscribers.
+#[derive(Default)]
+struct Run {
+    started: Started,
+    /// The numbers of the frames that are measured.
+    measured: OnceLock<Range<u64>>,
+    stop: CancellationToken,
 }
 
-struct Receiver {
-    subscription: Subscription,
-    range: Arc<MeasuredRange>,
+/// Runs until all measured frames have arrived, the track ends, or the run stops. Returns their latencies, and the
+/// number of duplicates.
+async fn receive(
+    mut subscription: Subscription,
     began: Instant,
-}
-
-struct ReceiverCounts {
-    delivered: u64,
-    repeated: u64,
-    latency: Distribution,
-}
-
-impl Receiver {
-    /// Runs until all measured frames have arrived, the track ends, or `stopped`.
-    async fn run(
-        mut self,
-        receiving: Arc<watch::Sender<u64>>,
-        mut stopped: watch::Receiver<bool>,
-    ) -> ReceiverCounts {
-        let mut counts = ReceiverCounts {
-            delivered: 0,
-            repeated: 0,
-            latency: Distribution::new(),
-        };
-        let mut seen_numbers = HashSet::new();
-        let mut first = true;
+    run: Arc<Run>,
+) -> (Distribution, u64) {
+    let (mut latency, mut repeated, mut seen) = (Distribution::new(), 0, HashSet::new());
+    let receiving = async {
+        next_frame(&mut subscription).await?;
+        run.started.add();
         loop {
-            let event = tokio::select! {
-                event = self.subscription.next() => event,
-                _ = stopped.wait_for(|stopped| *stopped) => return counts,
-            };
-            let Some(event) = event else { return counts };
-            let LocalEvent::Frame { frame, .. } = event else {
-                continue;
-            };
-            let now = self.began.elapsed().as_micros() as u64;
-            if std::mem::take(&mut first) {
-                receiving.send_modify(|n| *n += 1);
-            }
-            let mut stamp = frame.payload;
-            if stamp.len() < STAMP {
+            let stamp = Stamp::read(&next_frame(&mut subscription).await?.payload)?;
+            let measured = run.measured.get().cloned().unwrap_or_default();
+            if !measured.contains(&stamp.number) {
                 continue;
             }
-            let (sent, n) = (stamp.get_u64(), stamp.get_u64());
-            let (from, until) = self.range.get();
-            if !(from..until).contains(&n) {
-                continue;
+            match seen.insert(stamp.number) {
+                true => latency.record(began.elapsed().saturating_sub(stamp.sent)),
+                false => repeated += 1,
             }
-            if !seen_numbers.insert(n) {
-                counts.repeated += 1;
-                continue;
-            }
-            counts.delivered += 1;
-            counts.latency.record_us(now.saturating_sub(sent));
-            if counts.delivered == until - from {
-                return counts;
+            if latency.count() == measured.end - measured.start {
+                return Some(());
             }
         }
-    }
-}
-
-impl Default for MeasuredRange {
-    /// No frame is measured yet.
-    fn default() -> MeasuredRange {
-        MeasuredRange {
-            from: AtomicU64::new(u64::MAX),
-            until: AtomicU64::new(u64::MAX),
-        }
-    }
-}
-
-impl MeasuredRange {
-    /// `until` is stored first, so it is valid whenever `from` is.
-    fn get(&self) -> (u64, u64) {
-        let from = self.from.load(Ordering::Acquire);
-        (from, self.until.load(Ordering::Acquire))
-    }
+    };
+    run.stop.child_token().run_until_cancelled(receiving).await;
+    (latency, repeated)
 }

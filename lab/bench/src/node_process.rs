@@ -1,125 +1,110 @@
-//! A relay as a process of its own, so that its CPU time and memory can be measured apart from the load.
+//! Servers that a bench runs as processes of their own, so that their CPU time and memory can be measured apart from
+//! the load: hidden commands of `longspan bench`, or other programs.
 
-use std::{
-    io::{BufRead, BufReader},
-    path::Path,
-    process::{Child, Command, Stdio},
-    sync::{Arc, mpsc},
-    thread,
-    time::{Duration, Instant},
+use std::{fs, net::SocketAddr, path::Path};
+
+use axum::{Router, http::StatusCode, routing::get};
+use longspan_command::{
+    Failure, Outcome, Role,
+    local::{
+        child::{Child, Spec},
+        nodes::Nodes,
+        ports::AnyPorts,
+    },
+    signals::Signals,
 };
+use longspan_proto::ids::NodeId;
+use serde::{Serialize, de::DeserializeOwned};
+use tempfile::TempDir;
+use tokio::net::TcpListener;
 
-use longspan_command::{Failure, Outcome};
-use parking_lot::{Mutex, MutexGuard};
-use serde_json::Value;
-
-use super::{node_spec, usage::Usage};
-
-/// Time limit until the node listens. It takes a second on a busy machine.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit until the node is connected to its neighbours: a few round trips around the world.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time limit until the node has stopped. After it the process is killed.
-const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The process of a relay. Dropping this stops it. It also stops when our own process ends, for whatever reason.
-pub struct NodeProcess {
-    name: String,
-    child: Child,
-    lines: mpsc::Receiver<String>,
-    link_reports: Arc<Mutex<Vec<Value>>>,
+/// Dropping it kills the processes and removes their files.
+pub struct Processes {
+    pub nodes: Nodes,
+    pub ports: AnyPorts,
+    pub folder: TempDir,
 }
 
-impl NodeProcess {
-    /// Starts `longspan bench VERB` and waits until it listens.
-    pub fn start(name: &str, verb: &str, spec: &Path) -> Outcome<NodeProcess> {
-        let cannot =
-            |why: &dyn std::fmt::Display| Failure::failed(format!("{name} failed to start: {why}"));
-        let program = std::env::current_exe().map_err(|error| cannot(&error))?;
-        let mut child = Command::new(program)
-            .args(["bench", verb, "--spec"])
-            .arg(spec)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|error| cannot(&error))?;
-        let stdout = child.stdout.take();
-        let (line_sender, lines) = mpsc::channel();
-        let link_reports = Arc::new(Mutex::new(Vec::new()));
-        let reports = link_reports.clone();
-        thread::spawn(move || {
-            let lines = stdout
-                .into_iter()
-                .flat_map(|stdout| BufReader::new(stdout).lines());
-            for line in lines.map_while(Result::ok) {
-                match serde_json::from_str(&line) {
-                    Ok(object @ Value::Object(_)) => lock(&reports).push(object),
-                    // The receiver may be gone. Link reports are read anyway.
-                    _ => drop(line_sender.send(line)),
-                }
-            }
-        });
-        let process = NodeProcess {
-            name: name.to_owned(),
-            child,
-            lines,
-            link_reports,
+impl Processes {
+    pub fn new() -> Outcome<Processes> {
+        Ok(Processes {
+            nodes: Nodes::default(),
+            ports: AnyPorts::reserve()?,
+            folder: tempfile::tempdir().map_err(Failure::failed)?,
+        })
+    }
+
+    /// Starts `longspan bench VERB`, which calls [`read`] and [`serve`], and waits until it listens.
+    pub async fn start(&mut self, name: &str, verb: &str, spec: &impl Serialize) -> Outcome<Child> {
+        let admin = self.ports.take()?;
+        let file = self.folder.path().join(format!("{name}.json"));
+        let text = serde_json::to_vec(&(admin, spec)).map_err(Failure::failed)?;
+        fs::write(&file, text).map_err(Failure::failed)?;
+        self.nodes.spawn(Spec {
+            role: Some(Role::Relay),
+            args: vec!["bench".into(), verb.into(), "--spec".into(), file.into()],
+            ..self.spec(name, admin)?
+        })?;
+        self.nodes.wait(name, "/healthz").await?;
+        self.nodes.find(name)
+    }
+
+    /// Starts another program with the command's arguments, and waits until it accepts TCP connections at `address`.
+    #[cfg(feature = "peers")]
+    pub async fn start_peer(
+        &self,
+        name: &str,
+        command: &std::process::Command,
+        address: SocketAddr,
+    ) -> Outcome<Child> {
+        use std::time::Duration;
+
+        const START_TIMEOUT: Duration = Duration::from_secs(10);
+        const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+        self.nodes.spawn(Spec {
+            program: command.get_program().into(),
+            args: command.get_args().map(Into::into).collect(),
+            ..self.spec(name, address)?
+        })?;
+        let (child, what) = (self.nodes.find(name)?, format!("{name} listens"));
+        let connect = async || {
+            let connected = tokio::net::TcpStream::connect(address).await;
+            connected.map_err(|why| format!("{why}; {}", child.last_log_line()))
         };
-        process.wait_for_line(node_spec::LISTENING, START_TIMEOUT)?;
-        Ok(process)
+        crate::wait::retry(START_TIMEOUT, POLL_INTERVAL, &what, connect).await?;
+        Ok(child)
     }
 
-    /// Waits until it is connected to all neighbours.
-    pub fn connected(&self) -> Outcome {
-        self.wait_for_line(node_spec::CONNECTED, CONNECT_TIMEOUT)
-    }
-
-    fn wait_for_line(&self, expected: &str, bound: Duration) -> Outcome {
-        match self.lines.recv_timeout(bound) {
-            Ok(line) if line == expected => Ok(()),
-            Err(mpsc::RecvTimeoutError::Timeout) => Err(Failure::failed(format!(
-                "{}: timed out after {bound:?} waiting for: {expected}",
-                self.name
-            ))),
-            _ => Err(Failure::failed(format!(
-                "{} exited; see its output above",
-                self.name
-            ))),
-        }
-    }
-
-    /// Link reports since the last call, in order.
-    pub fn link_reports(&self) -> Vec<Value> {
-        std::mem::take(&mut lock(&self.link_reports))
-    }
-
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
-    /// CPU time and memory of the process.
-    pub fn usage(&self) -> Outcome<Usage> {
-        Usage::of(self.child.id())
-            .ok_or_else(|| Failure::failed(format!("{} exited during the run", self.name)))
+    fn spec(&self, name: &str, admin: SocketAddr) -> Outcome<Spec> {
+        let id = NodeId::new(name).map_err(Failure::failed)?;
+        let log = self.folder.path().join(format!("{name}.log"));
+        Ok(Spec::new(id, admin, log))
     }
 }
 
-fn lock(link_reports: &Mutex<Vec<Value>>) -> MutexGuard<'_, Vec<Value>> {
-    link_reports.lock()
+/// In the process: the address for [`serve`], and its specification.
+pub fn read<T: DeserializeOwned>(file: &Path) -> Outcome<(SocketAddr, T)> {
+    let read = || std::io::Result::Ok(serde_json::from_slice(&fs::read(file)?)?);
+    read().map_err(|why| Failure::failed(format!("{}: {why}", file.display())))
 }
 
-impl Drop for NodeProcess {
-    fn drop(&mut self) {
-        // The node stops when its standard input ends.
-        drop(self.child.stdin.take());
-        let deadline = Instant::now() + STOP_TIMEOUT;
-        while Instant::now() < deadline {
-            match self.child.try_wait() {
-                Ok(None) => thread::sleep(Duration::from_millis(10)),
-                _ => return,
-            }
-        }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// In the process: serves `/healthz` and `/readyz` until standard input ends, so that it cannot outlive its parent.
+pub async fn serve(
+    admin: SocketAddr,
+    is_ready: impl Fn() -> bool + Clone + Send + Sync + 'static,
+) -> Outcome {
+    let ready = move || {
+        std::future::ready(match is_ready() {
+            true => (StatusCode::OK, "ready"),
+            false => (StatusCode::SERVICE_UNAVAILABLE, "it is not connected"),
+        })
+    };
+    let router = Router::new()
+        .route("/healthz", get("ok"))
+        .route("/readyz", get(ready));
+    let listener = TcpListener::bind(admin).await.map_err(Failure::failed)?;
+    tokio::spawn(axum::serve(listener, router).into_future());
+    Signals::at_terminal(true)?.stop().await;
+    Ok(())
 }

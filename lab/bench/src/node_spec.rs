@@ -1,16 +1,12 @@
-//! The configuration of a relay in a [`relay_chain`](crate::relay_chain), as a file. The hidden command `bench
-//! node` runs it.
+//! The configuration of a node in a [`relay_chain`](crate::relay_chain). The hidden command `bench node` runs a relay.
 
 use std::{
-    fs,
-    io::{self, Write},
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    thread,
     time::Duration,
 };
 
@@ -33,32 +29,42 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
+use crate::node_process;
+
+/// The edge of the publisher. It is attached to the first relay.
+pub const ORIGIN: &str = "origin";
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
 /// There is no controller, so this has all that the node needs to know.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Serialize, Deserialize)]
 pub struct Spec {
+    pub chain: Chain,
     pub node: NodeId,
-    pub relay: bool,
-    pub region: Region,
+    /// The index of this relay, or of this edge's relay.
+    pub at: usize,
     pub listen: SocketAddr,
     pub ca_pem: String,
     pub cert_pem: String,
     pub key_pem: String,
-    /// All other nodes.
-    pub nodes: Vec<KnownNode>,
-    pub neighbours: Vec<NodeId>,
-    /// The paths to other relays, without this node.
-    pub paths: Vec<Vec<NodeId>>,
-    /// The file of the emulated network, if there is one.
+}
+
+/// What all nodes of a chain know.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Chain {
+    pub relays: Vec<(Region, SocketAddr)>,
+    /// The first of three relays knows a path over the third to the second.
+    pub has_second_path: bool,
+    /// The file of the emulated network. With one, relays print link statistics every [`REPORT_INTERVAL`].
     pub world: Option<PathBuf>,
-    /// Congestion controller.
+    pub tuning: Tuning,
+}
+
+/// How the nodes forward.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Tuning {
     pub controller: Controller,
-    /// How frames cross lossy links.
-    #[serde(default)]
+    /// How the first relay sends over lossy links.
     pub repair: repair::Config,
-    /// Prints link statistics every [`REPORT_INTERVAL`].
-    pub report_links: bool,
-    #[serde(default)]
     pub sizing: Option<Sizing>,
 }
 
@@ -68,8 +74,6 @@ pub struct Sizing {
     pub threads: usize,
     /// In bit/s.
     pub link_capacity: u64,
-    /// The rate of a connection from which its link gets another one, in bit/s.
-    pub lane_rate: u64,
 }
 
 /// A congestion controller by name.
@@ -88,43 +92,40 @@ pub enum Controller {
     Bbr,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct KnownNode {
-    pub node: NodeId,
-    pub relay: bool,
-    pub region: Region,
-    /// Empty if no node connects to it.
-    pub quic: Vec<SocketAddr>,
-    /// The relays of an edge.
-    pub attached: Vec<NodeId>,
+/// Names count from 1.
+pub fn relay_name(index: usize) -> NodeId {
+    NodeId::new(&format!("relay-{}", index + 1)).expect("a name")
 }
 
 impl Spec {
+    fn is_relay(&self) -> bool {
+        self.node == relay_name(self.at)
+    }
+
     pub fn config(&self) -> Config {
-        let role = if self.relay { Role::Relay } else { Role::Edge };
+        let role = if self.is_relay() {
+            Role::Relay
+        } else {
+            Role::Edge
+        };
         let identity = tls::Identity::Pem {
             ca: self.ca_pem.clone(),
             cert: self.cert_pem.clone(),
             key: self.key_pem.clone(),
         };
-        let region = self.region.clone();
+        let (region, tuning) = (self.chain.relays[self.at].0.clone(), self.chain.tuning);
         let mut config = Config::new(self.node.clone(), role, region, self.listen, identity);
-        let infos = self.nodes.iter().map(KnownNode::info);
-        config.fixed = Some(Fixed {
-            directory: Directory {
-                nodes: infos.map(|info| (info.id.clone(), info)).collect(),
-                ..Directory::default()
-            },
-            routes: self.routes(),
-        });
-        config.repair = self.repair;
-        if let Some(sizing) = self.sizing {
+        config.fixed = Some(self.fixed());
+        if !self.is_relay() {
+            config.threads = 0;
+        } else if self.at == 0 {
+            config.repair = tuning.repair;
+        }
+        if let Some(sizing) = tuning.sizing {
             config.threads = sizing.threads;
             config.transport.link_capacity = sizing.link_capacity;
-            config.limits.lane_rate = sizing.lane_rate;
         }
-        config.transport.controller = match self.controller {
+        config.transport.controller = match tuning.controller {
             Controller::Ours => transport::Controller::Ours,
             Controller::Cubic => transport::Controller::Cubic,
             Controller::NewReno => transport::Controller::NewReno,
@@ -135,21 +136,38 @@ impl Spec {
 
     /// Connects the node to an emulated network. All nodes of a process share `live`.
     pub fn use_emulated_network(&self, config: &mut Config, live: &LiveWorld) -> Arc<Counts> {
-        let shim = Shim::new(live.clone(), self.node.clone(), self.region.clone());
+        let shim = Shim::new(live.clone(), self.node.clone(), config.region.clone());
         let counts = shim.counts();
         config.hooks.socket = Some(Arc::new(move |inner| shim.socket(inner)));
         counts
     }
 
-    fn routes(&self) -> Routes {
-        let mut routes = Routes {
-            neighbours: self.neighbours.clone(),
-            ..Routes::default()
-        };
-        for path in &self.paths {
-            let Some(last) = path.last() else { continue };
-            let hops = path.iter().map(|node| Hop {
-                node: node.clone(),
+    /// A relay's neighbours. An edge has none.
+    fn neighbours(&self) -> Vec<NodeId> {
+        let reach = if self.chain.has_second_path { 2 } else { 1 };
+        let is_near = |to: &usize| self.is_relay() && (1..=reach).contains(&to.abs_diff(self.at));
+        let all = 0..self.chain.relays.len();
+        all.filter(is_near).map(relay_name).collect()
+    }
+
+    /// The paths to relays, as their indices, without this node.
+    fn paths(&self) -> Vec<Vec<usize>> {
+        let at = self.at;
+        if !self.is_relay() {
+            return (0..=at).map(|to| (to..=at).rev().collect()).collect();
+        }
+        let back = (0..at).map(|to| (to..at).rev().collect());
+        let forward = (at + 1..self.chain.relays.len()).map(|to| (at + 1..=to).collect());
+        let second = (self.chain.has_second_path && at == 0).then(|| vec![2, 1]);
+        back.chain(forward).chain(second).collect()
+    }
+
+    fn fixed(&self) -> Fixed {
+        let (mut directory, mut routes) = (Directory::default(), Routes::default());
+        routes.neighbours = self.neighbours();
+        for path in self.paths() {
+            let hops = path.iter().map(|index| Hop {
+                node: relay_name(*index),
                 net: Net::internet(),
             });
             // Tracks have only one path, so the cost does not matter.
@@ -157,93 +175,75 @@ impl Spec {
                 hops: hops.collect(),
                 cost_us: path.len() as u64,
             };
-            routes.paths.entry(last.clone()).or_default().push(route);
+            let last = relay_name(path[path.len() - 1]);
+            routes.paths.entry(last).or_default().push(route);
         }
-        for node in self.nodes.iter().filter(|node| !node.relay) {
-            routes
-                .attached
-                .insert(node.node.clone(), node.attached.clone());
-        }
-        routes
-    }
-}
-
-impl KnownNode {
-    fn info(&self) -> NodeInfo {
-        NodeInfo {
-            id: self.node.clone(),
-            role: if self.relay { Role::Relay } else { Role::Edge },
-            boot: BootId(0),
-            region: self.region.clone(),
-            zone: Zone::new(&self.region).expect("regions and zones obey one rule"),
-            country: String::new(),
-            city: String::new(),
-            lat: 0.0,
-            lon: 0.0,
-            quic: self.quic.clone(),
-            nets: Vec::new(),
-            http_url: String::new(),
-            rtmp_url: String::new(),
-            admin_url: String::new(),
-            version: String::new(),
-            features: 0,
-            attached: self.attached.clone(),
-            draining: false,
-            cordoned: false,
-            drain_left: Duration::ZERO,
-        }
-    }
-}
-
-/// Printed once the node listens.
-pub const LISTENING: &str = "listens";
-/// Printed once all neighbours are connected.
-pub const CONNECTED: &str = "connected";
-const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// Runs the node of a file until standard input ends, so that it cannot outlive its parent.
-pub fn run(path: &Path) -> Outcome {
-    let cannot = |why: String| Failure::failed(format!("{}: {why}", path.display()));
-    let text = fs::read_to_string(path).map_err(|error| cannot(error.to_string()))?;
-    let spec: Spec = serde_json::from_str(&text).map_err(|error| cannot(error.to_string()))?;
-    let live = spec
-        .world
-        .as_deref()
-        .map(LiveWorld::open)
-        .transpose()
-        .map_err(Failure::failed)?;
-    let shutdown = CancellationToken::new();
-    let ended = shutdown.clone();
-    thread::spawn(move || {
-        // Nothing is ever written to it: the end is all there is to read.
-        let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
-        ended.cancel();
-    });
-    let runtime = tokio::runtime::Runtime::new().map_err(Failure::failed)?;
-    runtime.block_on(async {
-        let mut config = spec.config();
-        let counts = live.map(|live| spec.use_emulated_network(&mut config, &live));
-        let node = Node::bind(config).await.map_err(Failure::failed)?;
-        print_line(LISTENING)?;
-        let handle = node.handle();
-        if spec.report_links {
-            tokio::spawn(report_links_periodically(handle.clone(), counts));
-        }
-        tokio::spawn(async move {
-            let peers = |handle: &Handle| handle.debug()["peers"].as_array().map_or(0, Vec::len);
-            while peers(&handle) < spec.neighbours.len() {
-                tokio::time::sleep(POLL_INTERVAL).await;
+        for (index, (region, address)) in self.chain.relays.iter().enumerate() {
+            // An edge attaches to any relay that it knows.
+            if self.is_relay() || index == self.at {
+                let mut relay = node_info(relay_name(index), Role::Relay, region);
+                relay.quic.push(*address);
+                directory.nodes.insert(relay.id.clone(), relay);
             }
-            print_line(CONNECTED)
-        });
-        node.run(shutdown).await;
-        Ok(())
-    })
+        }
+        if self.node.as_str() != ORIGIN {
+            let id = NodeId::new(ORIGIN).expect("a name");
+            let mut origin = node_info(id.clone(), Role::Edge, &self.chain.relays[0].0);
+            origin.attached.push(relay_name(0));
+            routes.attached.insert(id.clone(), origin.attached.clone());
+            directory.nodes.insert(id, origin);
+        }
+        Fixed { directory, routes }
+    }
 }
 
-/// Prints a line of JSON each time, until standard output is closed.
-async fn report_links_periodically(handle: Handle, counts: Option<Arc<Counts>>) {
+fn node_info(id: NodeId, role: Role, region: &Region) -> NodeInfo {
+    NodeInfo {
+        id,
+        role,
+        boot: BootId(0),
+        region: region.clone(),
+        zone: Zone::new(region).expect("regions and zones obey one rule"),
+        country: String::new(),
+        city: String::new(),
+        lat: 0.0,
+        lon: 0.0,
+        quic: Vec::new(),
+        nets: Vec::new(),
+        http_url: String::new(),
+        rtmp_url: String::new(),
+        admin_url: String::new(),
+        version: String::new(),
+        features: 0,
+        attached: Vec::new(),
+        draining: false,
+        cordoned: false,
+        drain_left: Duration::ZERO,
+    }
+}
+
+/// Runs the relay of a file. It is ready once all its neighbours are connected.
+#[tokio::main]
+pub async fn run(path: &Path) -> Outcome {
+    let (admin, spec) = node_process::read::<Spec>(path)?;
+    let live = spec.chain.world.as_deref().map(LiveWorld::open).transpose();
+    let live = live.map_err(Failure::failed)?;
+    let mut config = spec.config();
+    let counts = live.map(|live| spec.use_emulated_network(&mut config, &live));
+    let node = Node::bind(config).await.map_err(Failure::failed)?;
+    let (handle, neighbours) = (node.handle(), spec.neighbours().len());
+    if let Some(counts) = counts {
+        tokio::spawn(report_links_periodically(handle.clone(), counts));
+    }
+    let is_ready = move || handle.debug()["peers"].as_array().map_or(0, Vec::len) >= neighbours;
+    tokio::select! {
+        () = node.run(CancellationToken::new()) => Ok(()),
+        ended = node_process::serve(admin, is_ready) => ended,
+    }
+}
+
+/// Prints a line of JSON each time.
+async fn report_links_periodically(handle: Handle, counts: Arc<Counts>) {
     let mut tick = tokio::time::interval(REPORT_INTERVAL);
     loop {
         tick.tick().await;
@@ -253,24 +253,14 @@ async fn report_links_periodically(handle: Handle, counts: Option<Arc<Counts>>) 
             .filter_map(|peer| Some((peer["node"].as_str()?.to_owned(), peer["quic"].clone())))
             .collect();
         let count = |n: &AtomicU64| n.load(Ordering::Relaxed);
-        let emulated = counts.as_ref().map(|counts| {
-            json!({
-                "lost": count(&counts.lost),
-                "queue_full": count(&counts.queue_full),
-                "overflowed": count(&counts.overflowed),
-            })
+        let emulated = json!({
+            "lost": count(&counts.lost),
+            "queue_full": count(&counts.queue_full),
+            "overflowed": count(&counts.overflowed),
         });
-        if print_line(&json!({ "links": links, "emulated": emulated }).to_string()).is_err() {
-            return;
-        }
+        let line = json!({ "links": links, "emulated": emulated }).to_string();
+        println!("{line}");
     }
-}
-
-fn print_line(line: &str) -> Outcome {
-    let mut out = io::stdout();
-    writeln!(out, "{line}")
-        .and_then(|()| out.flush())
-        .map_err(Failure::failed)
 }
 
 #[cfg(test)]
@@ -279,18 +269,20 @@ mod tests {
 
     #[test]
     fn a_spec_has_the_routes_of_the_node() {
-        let spec: Spec = serde_json::from_value(serde_json::json!({
-            "node": "relay-2", "relay": true, "region": "two", "listen": "127.0.0.1:0",
-            "ca_pem": "", "cert_pem": "", "key_pem": "",
-            "nodes": [
-                { "node": "relay-1", "relay": true, "region": "one", "quic": ["127.0.0.1:1"], "attached": [] },
-                { "node": "origin", "relay": false, "region": "one", "quic": [], "attached": ["relay-1"] },
-            ],
-            "neighbours": ["relay-1"],
-            "paths": [["relay-1"]],
-            "world": null, "controller": "ours", "report_links": false,
-        }))
-        .unwrap();
+        let listen = "127.0.0.1:1".parse().unwrap();
+        let regions = crate::regions(&["one", "two"]).into_iter();
+        let spec = Spec {
+            chain: Chain {
+                relays: regions.map(|region| (region, listen)).collect(),
+                ..Chain::default()
+            },
+            node: relay_name(1),
+            at: 1,
+            listen,
+            ca_pem: String::new(),
+            cert_pem: String::new(),
+            key_pem: String::new(),
+        };
         let fixed = spec.config().fixed.unwrap();
         let names = |names: &[&str]| {
             names
@@ -303,6 +295,6 @@ mod tests {
             .paths_to(&spec.node, &NodeId::new("origin").unwrap());
         assert_eq!(paths, [names(&["relay-1", "origin"])]);
         assert_eq!(fixed.routes.neighbours, names(&["relay-1"]));
-        assert_eq!(fixed.directory.nodes.len(), 2);
+        assert_eq!(fixed.directory.nodes.len(), 3, "both relays and the origin");
     }
 }

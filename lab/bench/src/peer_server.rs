@@ -1,35 +1,17 @@
 //! nginx-rtmp or MediaMTX as another RTMP server for the same load, on loopback and without other listeners.
 
-use std::{
-    env, fs,
-    net::{Ipv4Addr, SocketAddr},
-    path::Path,
-    process::Stdio,
-    time::Duration,
-};
+use std::{env, fs, net::SocketAddr, path::Path, process::Command};
 
 use longspan_command::{
     Failure, Outcome,
-    local::{
-        pki::Authority,
-        ports::{Ports, Purpose},
-    },
-};
-use tempfile::TempDir;
-use tokio::{
-    net::TcpStream,
-    process::{Child, Command},
-    time::{Instant, sleep},
+    local::{child::Child, pki::Authority},
 };
 
 use crate::{
+    node_process::Processes,
     usage::Usage,
     viewers::{Server, TLS_NAME},
 };
-
-/// Time limit until it listens.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Which server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,18 +29,16 @@ pub struct PeerServer {
     /// Its RTMPS listener; nginx-rtmp has none.
     pub rtmps: Option<Server>,
     process: Child,
-    _ports: Ports,
-    _folder: TempDir,
+    _processes: Processes,
 }
 
 impl PeerServer {
     /// Starts it, and waits until it listens.
     pub async fn start(peer: Peer) -> Outcome<PeerServer> {
-        let folder = tempfile::tempdir().map_err(Failure::failed)?;
-        let mut ports = Ports::auto()?;
-        let mut take = |index| ports.take(Purpose::EdgeRtmp, index, Ipv4Addr::LOCALHOST.into());
-        let (plain, secure) = (take(0)?, take(1)?);
-        let (mut command, rtmps) = match peer {
+        let mut processes = Processes::new()?;
+        let (plain, secure) = (processes.ports.take()?, processes.ports.take()?);
+        let folder = &processes.folder;
+        let (command, rtmps) = match peer {
             Peer::Nginx => (nginx(folder.path(), plain)?, None),
             Peer::MediaMtx => {
                 let authority = Authority::new()?;
@@ -67,35 +47,20 @@ impl PeerServer {
                 (command, Some(rtmps))
             }
         };
-        let process = command
-            .current_dir(folder.path())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(|error| Failure::failed(format!("{peer:?} failed to start: {error}")))?;
         // MediaMTX opens the listener with TLS last.
         let last = if rtmps.is_some() { secure } else { plain };
-        let deadline = Instant::now() + START_TIMEOUT;
-        while let Err(error) = TcpStream::connect(last).await {
-            if Instant::now() > deadline {
-                return Err(Failure::failed(format!("{peer:?} at {last}: {error}")));
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        let process = processes.start_peer("peer", &command, last).await?;
         Ok(PeerServer {
             rtmp: plain.to_string(),
             rtmps,
             process,
-            _ports: ports,
-            _folder: folder,
+            _processes: processes,
         })
     }
 
     /// Its CPU time and memory.
     pub fn usage(&self) -> Outcome<Usage> {
-        let usage = self.process.id().and_then(Usage::of);
-        usage.ok_or_else(|| Failure::failed("the server exited during the run"))
+        Usage::of_child(&self.process)
     }
 }
 
@@ -121,11 +86,12 @@ fn mediamtx(
     secure: SocketAddr,
     authority: &Authority,
 ) -> Outcome<Command> {
-    let pair = authority.issue(TLS_NAME)?;
+    let (pair, dir) = (authority.issue(TLS_NAME)?, folder.display());
     let config = format!(
         "{{ api: false, metrics: false, pprof: false, playback: false, rtsp: false, hls: false, webrtc: false, srt: false,
            rtmp: true, rtmpEncryption: optional, rtmpAddress: '{plain}', rtmpsAddress: '{secure}',
-           rtmpServerKey: key.pem, rtmpServerCert: certificate.pem, logLevel: error, paths: {{ '~^live/': {{}} }} }}"
+           rtmpServerKey: '{dir}/key.pem', rtmpServerCert: '{dir}/certificate.pem',
+           logLevel: error, paths: {{ '~^live/': {{}} }} }}"
     );
     for (name, text) in [
         ("mediamtx.yml", config),
@@ -135,7 +101,7 @@ fn mediamtx(
         fs::write(folder.join(name), text).map_err(Failure::failed)?;
     }
     let mut command = Command::new(path("LONGSPAN_TEST_MEDIAMTX", "dev/mediamtx")?);
-    command.arg("mediamtx.yml");
+    command.arg(folder.join("mediamtx.yml"));
     Ok(command)
 }
 

@@ -20,11 +20,14 @@ use tokio::{runtime::Handle, time::sleep_until};
 use crate::{
     border::lesson::WARM_UP,
     broadcast::{self, Fallible, Work},
+    node_process::Processes,
     report, trunk,
+    usage::Usage,
 };
 
 pub async fn run(lessons: u32, seconds: u64) -> Outcome<Value> {
-    let (server, _, connections) = broadcast::start(Work::Trunk, 2).await?;
+    let mut processes = Processes::new()?;
+    let (server, _, connections) = broadcast::start(&mut processes, Work::Trunk, 2).await?;
     let (schedule, began) = (trunk::schedule(lessons, seconds), Instant::now());
     let (publisher, runtime) = (connections[0].clone(), Handle::current());
     // Tokio's timers would send the frames of each millisecond together.
@@ -33,10 +36,10 @@ pub async fn run(lessons: u32, seconds: u64) -> Outcome<Value> {
     tokio::spawn(receive(connections[1].clone(), bytes.clone()));
 
     sleep_until((began + WARM_UP).into()).await;
-    let before = server.usage()?;
+    let before = Usage::of_child(&server)?;
     bytes.store(0, Ordering::Relaxed);
     sleep_until((began + WARM_UP + Duration::from_secs(seconds)).into()).await;
-    let after = server.usage()?;
+    let after = Usage::of_child(&server)?;
     let gbit = bytes.load(Ordering::Relaxed) as f64 * 8.0 / 1e9;
     if gbit == 0.0 {
         return Err(Failure::failed("nothing arrived during the measurement"));

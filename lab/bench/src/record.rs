@@ -11,7 +11,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{report, room_log::backbone::LocalBackbone, rtmp_publisher::Publisher};
+use crate::{
+    loopback::{Config, Loopback},
+    report,
+    rtmp_publisher::Publisher,
+};
 
 /// Until the caches are full: they keep 10 s.
 const WARM_UP: Duration = Duration::from_secs(12);
@@ -35,15 +39,19 @@ pub struct Args {
 }
 
 pub async fn run(args: &Args) -> Outcome<Value> {
-    let dir = args.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let backbone = LocalBackbone::start(2, &dir).await?;
+    let config = Config {
+        edges: 2,
+        dir: args.dir.as_deref(),
+        ..Config::default()
+    };
+    let backbone = Loopback::start(config).await?;
     let figures = measure(args, &backbone).await;
-    backbone.end().await?;
+    backbone.nodes.stop().await?;
     Ok(report::report(0, figures?))
 }
 
-async fn measure(args: &Args, backbone: &LocalBackbone) -> Outcome<Value> {
-    let idle = backbone.edge_usage(1)?;
+async fn measure(args: &Args, backbone: &Loopback) -> Outcome<Value> {
+    let idle = backbone.node_usage("edge-2")?;
     let rooms = || (0..args.streams).map(|n| format!("class-{n}"));
     let mut publishers = JoinSet::new();
     for room in rooms() {
@@ -54,7 +62,7 @@ async fn measure(args: &Args, backbone: &LocalBackbone) -> Outcome<Value> {
         backbone.call(&path, Some(json!({}))).await?;
     }
     sleep(WARM_UP).await;
-    let usage = || Ok::<_, Failure>((backbone.edge_usage(1)?, backbone.usage(Role::Relay)?));
+    let usage = || Ok::<_, Failure>((backbone.node_usage("edge-2")?, backbone.usage(Role::Relay)?));
     let (before, began) = (usage()?, Instant::now());
     sleep(Duration::from_secs(args.seconds)).await;
     let (after, elapsed_us) = (usage()?, began.elapsed().as_micros() as f64);

@@ -3,7 +3,8 @@
 use std::{sync::OnceLock, time::Duration};
 
 use hdrhistogram::Histogram;
-use serde_json::{Map, Value, json};
+use longspan_command::{Format, Outcome, output};
+use serde_json::{Value, json};
 
 /// A distribution in ms, recorded in µs.
 pub struct Distribution(Histogram<u64>);
@@ -18,6 +19,10 @@ impl Distribution {
     /// Values have three significant digits. Those above a minute count as a minute.
     pub fn new() -> Distribution {
         Distribution(Histogram::new_with_bounds(1, 60_000_000, 3).expect("fixed bounds are valid"))
+    }
+
+    pub fn record(&mut self, time: Duration) {
+        self.record_us(time.as_micros() as u64);
     }
 
     pub fn record_us(&mut self, us: u64) {
@@ -61,17 +66,43 @@ pub fn start() {
 
 /// Adds the command line, the machine and the seed to the figures of a run.
 pub fn report(seed: u64, figures: Value) -> Value {
-    let mut all = Map::new();
-    all.insert(
-        "command".into(),
-        std::env::args().collect::<Vec<_>>().join(" ").into(),
-    );
-    all.insert("machine".into(), machine());
-    all.insert("seed".into(), seed.into());
-    if let Value::Object(figures) = figures {
-        all.extend(figures);
+    let command = std::env::args().collect::<Vec<_>>().join(" ");
+    let run = json!({ "command": command, "machine": machine(), "seed": seed });
+    merge(run, figures)
+}
+
+/// The fields of both objects.
+pub fn merge(mut figures: Value, more: Value) -> Value {
+    if let (Value::Object(figures), Value::Object(more)) = (&mut figures, more) {
+        figures.extend(more);
     }
-    Value::Object(all)
+    figures
+}
+
+/// Prints a table of `rows`, and then the report without the `omitted` keys. JSON has only the whole report.
+pub fn print_with_table(
+    report: &Value,
+    format: Format,
+    rows: &[Value],
+    columns: &[(&'static str, &'static str)],
+    omitted: &[&str],
+) -> Outcome {
+    if format == Format::Json {
+        return output::json(report);
+    }
+    output::list(format, rows, columns)?;
+    output::print("\n")?;
+    let mut rest = report.as_object().cloned().unwrap_or_default();
+    rest.retain(|key, _| !omitted.contains(&key.as_str()));
+    output::object(format, &rest.into())
+}
+
+/// An exact quantile. NaN without values.
+pub fn quantile(values: &[f64], share: f64) -> f64 {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let found = sorted.get((sorted.len() as f64 * share) as usize);
+    found.or(sorted.last()).copied().unwrap_or(f64::NAN)
 }
 
 /// Rounds to `digits` decimal places.

@@ -101,7 +101,7 @@ fn measure(
             .iter()
             .map(|class| Paths::new(graph, class, Media::Video))
             .collect::<Vec<_>>();
-        full.record_us(us(start));
+        full.record(start.elapsed());
     }
     let mut graph = graph.clone();
     let mut rng = SplitMix(args.seed ^ 0x5eed);
@@ -114,7 +114,7 @@ fn measure(
         for paths in &mut paths {
             paths.update(&graph, &[(to, from)]);
         }
-        change.record_us(us(start));
+        change.record(start.elapsed());
     }
     (full, change)
 }
@@ -163,13 +163,13 @@ fn tables(
         }
         began = Instant::now();
         router.recompute(now(), &relays.members());
-        full.record_us(us(began));
+        full.record(began.elapsed());
     }
     let (members, mut rounds) = (relays.members(), 1);
     while router.due().is_some() {
         let start = Instant::now();
         router.recompute(now(), &members);
-        change.record_us(us(start));
+        change.record(start.elapsed());
         rounds += 1;
     }
     let settled = began.elapsed();
@@ -180,7 +180,7 @@ fn tables(
         let start = Instant::now();
         router.report(Time::ZERO, &relays.sites[to].id, &reports);
         router.recompute(now(), &members);
-        change.record_us(us(start));
+        change.record(start.elapsed());
     }
     (full, change, rounds, settled)
 }
@@ -203,18 +203,8 @@ fn stretch(mesh: &Graph, sparse: &Graph) -> Value {
             });
         }
     }
-    ratios.sort_by(f64::total_cmp);
-    let at = |quantile: f64| {
-        let place = (ratios.len() as f64 * quantile) as usize;
-        ratios
-            .get(place.min(ratios.len() - 1))
-            .map(|ratio| report::round(*ratio, 3))
-    };
+    let at = |share| report::round(report::quantile(&ratios, share), 3);
     json!({ "p50": at(0.5), "p99": at(0.99), "p999": at(0.999), "max": at(1.0), "n": ratios.len() })
-}
-
-fn us(start: Instant) -> u64 {
-    start.elapsed().as_micros() as u64
 }
 
 /// Relays and the measurements between them.

@@ -4,17 +4,12 @@ use bytes::Bytes;
 use longspan_command::{Failure, Outcome};
 use longspan_media::{
     AudioCodec, Ingest, Ingested, Kind, Sample,
-    flv::{Demuxer, Loop},
+    flv::{Demuxer, Loop, tag_type::AUDIO},
 };
 use longspan_transcode::Converter;
 use serde_json::{Value, json};
 
-use super::{report, usage::Usage};
-
-const LESSON: &[u8] = include_bytes!("../../sample/sample-lesson.flv");
-
-/// The type of FLV tags with audio.
-const AUDIO: u8 = 8;
+use crate::{report, rtmp_publisher::LESSON, usage::Usage};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {

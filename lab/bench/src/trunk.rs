@@ -7,30 +7,25 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_lab::{
     wan::{Loss, Profile},
     world::Everywhere,
 };
-use longspan_proto::ids::Region;
-use longspan_relay::{
-    forward::LocalEvent,
-    node::{Limits, Publisher, Subscription},
-    repair,
-};
+use longspan_relay::node::{Publisher, Subscription};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{
     task::JoinSet,
-    time::{sleep_until, timeout, timeout_at},
+    time::{sleep_until, timeout_at},
 };
 
 use crate::{
     border::lesson::{self, AUDIO, Arrival, KINDS, MESSAGES, PATIENCE, Planned, VIDEO, WARM_UP},
-    load,
-    node_spec::{Controller, Sizing},
-    relay_chain::{EmulationOptions, ORIGIN, RelayChain},
+    frames, load,
+    node_spec::{Sizing, Tuning},
+    regions,
+    relay_chain::{Emulation, RelayChain},
     report::{self, Distribution},
     usage::{self, Usage},
 };
@@ -60,13 +55,9 @@ pub struct Args {
     seed: u64,
 }
 
-const VIEWER: &str = "viewer";
 /// Any different regions would do.
 const REGIONS: [&str; 3] = ["sg", "cn-beijing", "hk"];
 const LINK_CAPACITY: u64 = 10_000_000_000;
-/// The lessons begin within this time, which is that between two key frames.
-const SPREAD: Duration = Duration::from_secs(2);
-const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A frame of one of the lessons.
 pub struct Scheduled {
@@ -85,9 +76,8 @@ struct Received {
 }
 
 pub async fn run(args: &Args) -> Outcome<Value> {
-    let (relays, profile) = start(args)?;
-    let origin = relays.edge(ORIGIN, 0).await?;
-    let viewer = relays.edge(VIEWER, args.relays as usize - 1).await?;
+    let (relays, profile) = start(args).await?;
+    let (origin, viewer) = (relays.origin().await?, relays.viewer().await?);
     let names = (0..args.lessons)
         .flat_map(|n| [VIDEO, AUDIO].map(|kind| format!("{}-{n}", KINDS[kind].name)));
     let tracks: Vec<_> = names.map(|name| load::track(&name)).collect();
@@ -99,14 +89,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         .into_iter()
         .map(|it| load::subscribe(&viewer.handle, it))
         .collect();
-    for subscription in &mut subscriptions {
-        let first = timeout(SUBSCRIBE_TIMEOUT, subscription.next()).await;
-        if !matches!(first, Ok(Some(LocalEvent::Path(_)))) {
-            return Err(Failure::failed(format!(
-                "the viewer cannot subscribe: {first:?}"
-            )));
-        }
-    }
+    load::subscribed(&mut subscriptions).await?;
     if let Some(profile) = &profile {
         relays.set_first_link(profile)?;
     }
@@ -132,7 +115,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     }
     // A thread of its own: Tokio's timers would send the frames of each millisecond together.
     thread::spawn(move || publish(&publishers, &schedule, began));
-    let pids = (0..args.relays as usize).map(|at| relays.pid(at));
+    let pids = relays.relays.iter().map(|relay| relay.pid);
     let pids: Vec<u32> = pids.chain([std::process::id()]).collect();
     let cpu_us = || Vec::from_iter(pids.iter().copied().map(usage::cpu_us_by_thread));
     sleep_until((began + WARM_UP).into()).await;
@@ -169,15 +152,13 @@ pub async fn run(args: &Args) -> Outcome<Value> {
 }
 
 /// The relays, and the profile that their first link is to get.
-fn start(args: &Args) -> Outcome<(RelayChain, Option<Profile>)> {
-    let regions = REGIONS.map(|name| Region::new(name).expect("a name"));
+async fn start(args: &Args) -> Outcome<(RelayChain, Option<Profile>)> {
+    let regions = regions(&REGIONS[..args.relays as usize]);
     let sizing = Sizing {
         threads: args.threads as usize,
         link_capacity: LINK_CAPACITY,
-        lane_rate: Limits::default().lane_rate,
     };
     let (mut emulation, mut profile) = (None, None);
-    let edges = [(ORIGIN, 0), (VIEWER, args.relays as usize - 1)];
     if let Some(mean) = args.loss {
         if args.relays != 2 {
             return Err(Failure::usage("--loss requires --relays 2"));
@@ -188,23 +169,19 @@ fn start(args: &Args) -> Outcome<(RelayChain, Option<Profile>)> {
         };
         lossy.check().map_err(Failure::usage)?;
         profile = Some(lossy);
-        emulation = Some(EmulationOptions {
+        emulation = Some(Emulation {
             everywhere: Everywhere::named("clean").map_err(Failure::failed)?,
             seed: args.seed,
-            edges: &edges,
             rtt: Some(Duration::from_millis(args.rtt)),
-            controller: Controller::default(),
-            repair: repair::Config::default(),
             second_path: None,
         });
     }
-    let relays = RelayChain::sized(&regions[..args.relays as usize], emulation, Some(sizing))?;
+    let tuning = Tuning {
+        sizing: Some(sizing),
+        ..Tuning::default()
+    };
+    let relays = RelayChain::start(&regions, emulation, tuning).await?;
     Ok((relays, profile))
-}
-
-/// When a lesson begins. Multiples of the golden ratio keep the lessons out of step.
-pub fn offset(lesson: u32) -> Duration {
-    SPREAD.mul_f64((f64::from(lesson) * 0.618_033_988_75).fract())
 }
 
 /// The frames of all lessons in the order of their times.
@@ -214,7 +191,7 @@ pub fn schedule(lessons: u32, seconds: u64) -> Vec<Scheduled> {
     let mut frames = Vec::new();
     for n in 0..lessons {
         frames.extend(plan.iter().map(|planned| Scheduled {
-            at: planned.at + offset(n),
+            at: planned.at + frames::offset(n.into()),
             track: 2 * n as usize + planned.kind,
             planned: *planned,
         }));
@@ -228,10 +205,7 @@ fn publish(publishers: &[Publisher], schedule: &[Scheduled], began: Instant) {
     for (number, Scheduled { at, track, planned }) in schedule.iter().enumerate() {
         thread::sleep(at.saturating_sub(began.elapsed()));
         let frame = planned.frame(number, began.elapsed());
-        if planned.index == 0 {
-            publishers[*track].group(planned.group, frame.timestamp, unix_micros());
-        }
-        publishers[*track].frame(frame);
+        frames::send(&publishers[*track], planned.group, frame);
     }
 }
 
@@ -242,16 +216,13 @@ async fn receive(
     first_measured: usize,
     received: Arc<Mutex<Received>>,
 ) {
-    while let Some(event) = subscription.next().await {
-        let LocalEvent::Frame { frame, .. } = event else {
-            continue;
-        };
+    while let Some(frame) = load::next_frame(&mut subscription).await {
         let bytes = frame.payload.len() as u64;
         let arrival = Arrival::of(frame.payload, began.elapsed());
         if arrival.number >= first_measured {
             let mut received = received.lock();
             received.bytes += bytes;
-            received.latency[kind].record_us(arrival.took.as_micros() as u64);
+            received.latency[kind].record(arrival.took);
         }
     }
 }

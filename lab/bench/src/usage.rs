@@ -1,8 +1,10 @@
 //! CPU time and memory of a process, from `/proc/PID/stat` and `status` (proc(5)).
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, iter::Sum};
 
-#[derive(Debug, Clone, Copy)]
+use longspan_command::{Failure, Outcome, local::child::Child};
+
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Usage {
     /// User and system time in µs; counted in ticks of 10 ms.
     pub cpu_us: u64,
@@ -14,6 +16,20 @@ pub struct Usage {
 const TICK_US: u64 = 10_000;
 
 impl Usage {
+    /// Of this process. Zero without `/proc`.
+    pub fn own() -> Usage {
+        Usage::of(std::process::id()).unwrap_or_default()
+    }
+
+    /// Fails if the process has ended.
+    pub fn of_child(child: &Child) -> Outcome<Usage> {
+        let usage = Usage::of(child.pid).filter(|_| child.state().is_alive());
+        usage.ok_or_else(|| {
+            let (id, last) = (&child.spec.id, child.last_log_line());
+            Failure::failed(format!("{id} exited during the run: {last}"))
+        })
+    }
+
     /// Of the process `pid`; `None` if it has ended.
     pub fn of(pid: u32) -> Option<Usage> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -29,6 +45,15 @@ impl Usage {
         Some(Usage {
             cpu_us: ticks * TICK_US,
             rss_bytes: kib << 10,
+        })
+    }
+}
+
+impl Sum for Usage {
+    fn sum<I: Iterator<Item = Usage>>(all: I) -> Usage {
+        all.fold(Usage::default(), |sum, usage| Usage {
+            cpu_us: sum.cpu_us + usage.cpu_us,
+            rss_bytes: sum.rss_bytes + usage.rss_bytes,
         })
     }
 }

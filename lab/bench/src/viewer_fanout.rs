@@ -16,12 +16,13 @@ use tokio::{
 #[cfg(feature = "peers")]
 use crate::peer_server::{Peer, PeerServer};
 use crate::{
+    cost::Meter,
+    frames,
+    loopback::{Config, Loopback},
     report::{self, Distribution},
-    room_log::backbone::{Layout, LocalBackbone, Options},
     rtmp_publisher::{LESSON, Publisher},
-    trunk,
     usage::Usage,
-    viewers::{self, Arrival, Server},
+    viewers::{self, Arrival, Protocol, Server},
 };
 
 /// Viewers that wait for their first frame at the same time.
@@ -77,14 +78,6 @@ enum PeerName {
     Mediamtx,
 }
 
-/// How the viewers play.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Protocol {
-    Rtmp,
-    Flv,
-    Hls,
-}
-
 /// What all viewers have received.
 #[derive(Default)]
 struct Received {
@@ -133,21 +126,16 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
             clip.as_deref().unwrap_or(LESSON),
             f64::from(args.kbps) * 1e3,
         )?;
-        tasks.spawn(publisher.publish_on_thread(trunk::offset(n)));
+        tasks.spawn(publisher.publish_on_thread(frames::offset(n.into())));
     }
-    sleep(
-        (0..args.streams)
-            .map(trunk::offset)
-            .max()
-            .unwrap_or_default(),
-    )
-    .await;
+    let last_start = (0..args.streams.into()).map(frames::offset).max();
+    sleep(last_start.unwrap_or_default()).await;
     sleep(match args.peer {
         Some(PeerName::Mediamtx) => MEDIAMTX_ANALYSIS + SETTLE,
         _ => SETTLE,
     })
     .await;
-    let empty = host.usage()?[0].1.rss_bytes;
+    let empty = host.usage()?[0].1;
 
     eprintln!("connecting {viewers} viewers");
     let received = Arc::new(Mutex::new(Received::default()));
@@ -168,13 +156,9 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
         };
         let read_every = args.read_every.map(Duration::from_millis);
         tasks.spawn(async move {
-            match protocol {
-                Protocol::Rtmp => match read_every {
-                    Some(every) => viewers::rtmp_polling(&server, &stream, every, arrived).await,
-                    None => viewers::rtmp(&server, &stream, arrived).await,
-                },
-                Protocol::Flv => viewers::flv(&server, &stream, arrived).await,
-                Protocol::Hls => viewers::hls(&server, &stream, arrived).await,
+            match read_every {
+                Some(every) => viewers::rtmp_polling(&server, &stream, every, arrived).await,
+                None => protocol.play(&server, &stream, arrived).await,
             }
         });
     }
@@ -183,8 +167,8 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
 
     let duration = Duration::from_secs(seconds);
     eprintln!("measuring for {duration:?}");
-    let own_usage = || Usage::of(std::process::id()).map_or(0, |usage| usage.cpu_us);
-    let (before, own_before, began) = (host.usage()?, own_usage(), Instant::now());
+    let (before, began) = (host.usage()?, Instant::now());
+    let meter = Meter::start(empty, before[0].1);
     *received.lock() = Received::default();
     // Figures per frame need a frame, however busy the machine is.
     while began.elapsed() < duration || received.lock().latency.count() == 0 {
@@ -194,39 +178,26 @@ pub async fn run(protocol: Protocol, viewers: u32, seconds: u64, args: &Args) ->
         unless_ended(&mut tasks, sleep(Duration::from_secs(1))).await?;
     }
     let received = std::mem::take(&mut *received.lock());
-    let (after, own_after, took) = (host.usage()?, own_usage(), began.elapsed().as_secs_f64());
-
-    let per_frame = |cpu_us: u64| report::round(cpu_us as f64 / received.frames.max(1) as f64, 2);
-    let gbit = received.bytes as f64 * 8.0 / 1e9;
-    let per_gbit = |cpu_us: u64| report::round(cpu_us as f64 / 1e6 / gbit, 3);
+    let (after, took) = (host.usage()?, began.elapsed().as_secs_f64());
+    let cost = meter.stop(after[0].1);
+    let cost = cost.json(viewers, "frame", received.frames, received.bytes);
     let nodes = before
         .iter()
         .zip(&after)
         .map(|((role, before), (_, after))| {
-            let cpu = per_gbit(after.cpu_us - before.cpu_us);
+            let cpu = report::cpu_s_per_gbit(after.cpu_us - before.cpu_us, received.bytes, 1);
             let figures = json!({ "cpu_s_per_gbit": cpu, "rss_bytes": after.rss_bytes });
             ((*role).to_owned(), figures)
         });
-    let nodes = Value::Object(nodes.collect());
-    let (before, after) = (before[0].1, after[0].1);
-    let cpu_us = after.cpu_us - before.cpu_us;
-    Ok(report::report(
-        0,
-        json!({
-            "delivered_per_s": report::round(received.frames as f64 / took, 1),
-            "bytes_per_s": report::round(received.bytes as f64 / took, 0),
-            "cpu_us_per_frame": per_frame(cpu_us),
-            "cpu_s_per_gbit": per_gbit(cpu_us),
-            "latency_ms": received.latency.json(),
-            "rss_bytes_per_receiver": after.rss_bytes.saturating_sub(empty) / u64::from(viewers),
-            "rss_bytes": after.rss_bytes,
-            "nodes": nodes,
-            "lost": received.lost,
-            "repeated": received.repeated,
-            // The load uses CPU time that the server cannot have.
-            "generator_cpu_us_per_frame": per_frame(own_after - own_before),
-        }),
-    ))
+    let figures = json!({
+        "delivered_per_s": report::round(received.frames as f64 / took, 1),
+        "bytes_per_s": report::round(received.bytes as f64 / took, 0),
+        "latency_ms": received.latency.json(),
+        "nodes": Value::Object(nodes.collect()),
+        "lost": received.lost,
+        "repeated": received.repeated,
+    });
+    Ok(report::report(0, report::merge(figures, cost)))
 }
 
 /// Waits for `work`, and fails if a publisher or a viewer ends before.
@@ -247,7 +218,7 @@ async fn unless_ended<T>(
 /// The measured processes.
 enum Host {
     /// With the number of relays between publishers and viewers.
-    Edge(Box<LocalBackbone>, usize),
+    Edge(Box<Loopback>, usize),
     #[cfg(feature = "peers")]
     Peer(Box<PeerServer>),
 }
@@ -261,31 +232,23 @@ impl Host {
                 _ => Err(Failure::usage("--peer needs --via rtmp")),
             };
         }
-        let options = Options {
-            tls: args.tls,
-            binary: args.binary.clone(),
+        let mut config = Config {
+            edge_tls: args.tls,
+            binary: args.binary.as_deref(),
+            ..Config::default()
         };
         let relays = args.relays.unwrap_or(0) as usize;
-        let (layout, edges) = match relays {
-            0 => (Layout::default(), 1),
-            _ => (
-                Layout {
-                    regions: &REGIONS,
-                    relays,
-                    ..Layout::default()
-                },
-                2,
-            ),
-        };
-        let backbone =
-            LocalBackbone::start_in(&layout, edges, &std::env::temp_dir(), &options).await?;
+        if relays > 0 {
+            (config.regions, config.relays, config.edges) = (&REGIONS, relays, 2);
+        }
+        let backbone = Loopback::start(config).await?;
         let server = match (protocol, &backbone.tls) {
             (Protocol::Rtmp, Some(tls)) => tls.rtmp.clone(),
             (Protocol::Rtmp, None) => Server::plain(&backbone.rtmp[0]),
             (_, Some(tls)) => tls.http.clone(),
             (_, None) => Server::plain(&backbone.edges[0]),
         };
-        let ingest = backbone.rtmp[edges - 1].clone();
+        let ingest = backbone.rtmp[backbone.rtmp.len() - 1].clone();
         Ok((Host::Edge(Box::new(backbone), relays), ingest, server))
     }
 
@@ -321,21 +284,15 @@ impl Host {
     fn usage(&self) -> Outcome<Vec<(&'static str, Usage)>> {
         match self {
             Host::Edge(backbone, relays) => {
-                let mut path = vec![("viewer_edge", backbone.edge_usage(0)?)];
+                let mut path = vec![("viewer_edge", backbone.node_usage("edge-1")?)];
                 for (role, id) in [("relay_1", "relay-1"), ("relay_2", "relay-2")]
                     .into_iter()
                     .take(*relays)
                 {
-                    let usage = Usage::of(backbone.pid(id)?);
-                    path.push((
-                        role,
-                        usage.ok_or_else(|| {
-                            Failure::failed(format!("{id} exited during the run"))
-                        })?,
-                    ));
+                    path.push((role, backbone.node_usage(id)?));
                 }
                 if *relays > 0 {
-                    path.push(("publisher_edge", backbone.edge_usage(1)?));
+                    path.push(("publisher_edge", backbone.node_usage("edge-2")?));
                 }
                 Ok(path)
             }

@@ -36,7 +36,7 @@ pub fn of(plan: &[Planned], run: &Run, deadline: Duration, seconds: u64) -> Valu
                 } else {
                     frame.at + took
                 };
-                latency.record_us((shown - frame.at).as_micros() as u64);
+                latency.record(shown - frame.at);
                 bytes += frame.bytes;
             }
             on_time.push(took.is_some() && shown <= frame.at + deadline);

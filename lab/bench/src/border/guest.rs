@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_command::{Failure, Outcome};
+use longspan_command::{Failure, Outcome, local::ports::AnyPorts};
 use longspan_lab::wan::{Direction, Verdict};
 use longspan_proto::time::Time;
 use tokio::{
@@ -30,10 +30,7 @@ use super::{
     lesson::{Arrival, PATIENCE, Planned, Run, WARM_UP},
     link::Link,
 };
-use crate::{
-    relay_chain::{ANY_PORT, free_addresses},
-    usage::Usage,
-};
+use crate::usage::Usage;
 
 /// Until the first frame; handshakes cross the lossy link.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -50,11 +47,9 @@ pub async fn run(command: &str, link: &Link, plan: &[Planned]) -> Outcome<Run> {
             .spawn();
         child.map_err(|error| Failure::failed(format!("{command}: {error}")))
     };
-    let socket = UdpSocket::bind(ANY_PORT).await.map_err(Failure::failed)?;
-    let between = socket.local_addr().map_err(Failure::failed)?;
-    let [first, last] = free_addresses(2)?[..] else {
-        unreachable!("two were asked for")
-    };
+    let mut ports = AnyPorts::reserve()?;
+    let (first, between, last) = (ports.take()?, ports.take()?, ports.take()?);
+    let socket = UdpSocket::bind(between).await.map_err(Failure::failed)?;
     let sent = Arc::new(AtomicU64::new(0));
     let _link = JoinSet::from_iter([carry(socket, first, link.directions(), sent.clone())]);
     let relays = [

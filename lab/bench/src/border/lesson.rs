@@ -2,45 +2,27 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
-use longspan_proto::wire::{Flags, Frame, Priority};
+use bytes::Bytes;
+use longspan_proto::wire::Frame;
+
+use crate::frames::{Shape, Stamp};
 
 /// Its frames are not measured: the nodes learn what the link is like.
 pub const WARM_UP: Duration = Duration::from_secs(5);
 /// What has not arrived so long after the last frame is lost.
 pub const PATIENCE: Duration = Duration::from_secs(10);
-const KEY_BYTES: usize = 80_000;
-
-/// A track of the lesson.
-pub struct Kind {
-    pub name: &'static str,
-    per_second: u64,
-    per_group: u64,
-    bytes: usize,
-}
 
 pub const VIDEO: usize = 0;
 pub const AUDIO: usize = 1;
 pub const MESSAGES: usize = 2;
-pub const KINDS: [Kind; 3] = [
-    Kind {
-        name: "video",
-        per_second: 30,
-        per_group: 60,
-        bytes: 8_830,
+/// The tracks of the lesson.
+pub const KINDS: [Shape; 3] = [
+    Shape {
+        size: 8_830,
+        ..Shape::video(2_500)
     },
-    Kind {
-        name: "audio",
-        per_second: 50,
-        per_group: 50,
-        bytes: 160,
-    },
-    Kind {
-        name: "messages",
-        per_second: 20,
-        per_group: 256,
-        bytes: 200,
-    },
+    Shape::uniform("audio", 50, 50, 160),
+    Shape::uniform("messages", 20, 256, 200),
 ];
 
 /// A frame to send.
@@ -79,18 +61,15 @@ pub struct Run {
 
 /// All frames of the warm-up and so many seconds, in the order of their times.
 pub fn plan(seconds: u64) -> Vec<Planned> {
-    let of_kind = |(kind, of): (usize, &'static Kind)| {
-        (0..(WARM_UP.as_secs() + seconds) * of.per_second).map(move |n| Planned {
+    let of_kind = |(kind, of): (usize, &'static Shape)| {
+        let (fps, group) = (u64::from(of.fps), u64::from(of.group));
+        (0..(WARM_UP.as_secs() + seconds) * fps).map(move |n| Planned {
             // Sources do not tick together.
-            at: Duration::from_micros(n * 1_000_000 / of.per_second + 3_700 * kind as u64),
+            at: Duration::from_micros(n * 1_000_000 / fps + 3_700 * kind as u64),
             kind,
-            group: n / of.per_group,
-            index: n % of.per_group,
-            bytes: if kind == VIDEO && n % of.per_group == 0 {
-                KEY_BYTES
-            } else {
-                of.bytes
-            },
+            group: n / group,
+            index: n % group,
+            bytes: of.at(n % group).1,
         })
     };
     let mut frames: Vec<Planned> = KINDS.iter().enumerate().flat_map(of_kind).collect();
@@ -101,32 +80,18 @@ pub fn plan(seconds: u64) -> Vec<Planned> {
 impl Planned {
     /// The frame, which carries its number and when it was sent.
     pub fn frame(&self, number: usize, sent: Duration) -> Frame {
-        let mut payload = vec![0; self.bytes];
-        payload[..8].copy_from_slice(&(sent.as_micros() as u64).to_be_bytes());
-        payload[8..16].copy_from_slice(&(number as u64).to_be_bytes());
-        Frame {
-            timestamp: self.at.as_micros() as u64,
-            flags: Flags {
-                key: self.index == 0,
-                ..Flags::default()
-            },
-            priority: match (self.kind, self.index) {
-                (VIDEO, 0) => Priority::VideoKey,
-                (VIDEO, _) => Priority::VideoDelta,
-                _ => Priority::Realtime,
-            },
-            payload: payload.into(),
-        }
+        let (timestamp, number) = (self.at.as_micros() as u64, number as u64);
+        KINDS[self.kind].frame(self.index, timestamp, Stamp { number, sent })
     }
 }
 
 impl Arrival {
     /// Of the payload of a [`Planned::frame`].
-    pub fn of(mut payload: Bytes, now: Duration) -> Arrival {
-        let took = now - Duration::from_micros(payload.get_u64());
+    pub fn of(payload: Bytes, now: Duration) -> Arrival {
+        let stamp = Stamp::read(&payload).expect("a planned frame has one");
         Arrival {
-            number: payload.get_u64() as usize,
-            took,
+            number: stamp.number as usize,
+            took: now - stamp.sent,
         }
     }
 }

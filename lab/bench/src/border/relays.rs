@@ -1,14 +1,10 @@
 //! The lesson through two of our relays, each a process.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
 use longspan_lab::world::Everywhere;
-use longspan_proto::ids::{NodeId, Region};
+use longspan_proto::ids::NodeId;
 use longspan_relay::{
-    forward::LocalEvent,
     node::{Call, CallError, CallOpen, Handle, Subscription, Verb},
     repair::{Config, policy::Mode},
 };
@@ -16,7 +12,7 @@ use serde_json::Value;
 use tokio::{
     sync::mpsc,
     task::JoinSet,
-    time::{Instant, sleep_until, timeout, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::{
@@ -24,45 +20,35 @@ use super::{
     link::Link,
 };
 use crate::{
-    load,
-    node_spec::Controller,
-    relay_chain::{EmulationOptions, ORIGIN, RelayChain},
+    frames, load,
+    node_spec::{ORIGIN, Tuning},
+    regions,
+    relay_chain::{Emulation, RelayChain},
 };
 
-const VIEWER: &str = "viewer";
 /// Any different regions would do. The last one has the second path.
 const REGIONS: [&str; 3] = ["sg", "cn-beijing", "hk"];
-/// The link gets its losses only once the viewer has subscribed.
-const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -> Outcome<Run> {
     let second_path = (repair.forced == Some(Mode::Duplicate)).then(|| link.second_path());
-    let regions = REGIONS.map(|name| Region::new(name).expect("a name"));
-    let emulation = EmulationOptions {
+    let regions = regions(&REGIONS[..2 + usize::from(second_path.is_some())]);
+    let emulation = Emulation {
         everywhere: Everywhere::named("internet").map_err(Failure::failed)?,
         seed: link.seed,
-        edges: &[(ORIGIN, 0), (VIEWER, 1)],
         rtt: Some(link.rtt),
-        controller: Controller::default(),
-        repair,
         second_path,
     };
-    let relays = RelayChain::start(
-        &regions[..2 + usize::from(second_path.is_some())],
-        Some(emulation),
-    )?;
-    let (origin, viewer) = (relays.edge(ORIGIN, 0).await?, relays.edge(VIEWER, 1).await?);
+    let tuning = Tuning {
+        repair,
+        ..Tuning::default()
+    };
+    let relays = RelayChain::start(&regions, Some(emulation), tuning).await?;
+    let (origin, viewer) = (relays.origin().await?, relays.viewer().await?);
     let publishers = KINDS.map(|kind| origin.handle.publish(load::track(kind.name)));
     let mut subscriptions =
         KINDS.map(|kind| load::subscribe(&viewer.handle, load::track(kind.name)));
-    for subscription in &mut subscriptions {
-        let first = timeout(SUBSCRIBE_TIMEOUT, subscription.next()).await;
-        if !matches!(first, Ok(Some(LocalEvent::Path(_)))) {
-            return Err(Failure::failed(format!(
-                "the viewer cannot subscribe: {first:?}"
-            )));
-        }
-    }
+    // The link gets its losses only once the viewer has subscribed.
+    load::subscribed(&mut subscriptions).await?;
     let (at_viewer, mut at_origin) = call(&viewer.handle, &origin.handle).await?;
     relays.set_first_link(&link.profile)?;
 
@@ -71,7 +57,7 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -
     let mut receivers =
         JoinSet::from_iter(subscriptions.map(|it| receive(it, began, arrived.clone())));
     receivers.spawn(receive_call(at_viewer, began, arrived));
-    let used = || Outcome::Ok((sent_bytes(&relays.link_reports(0)), relays.cpu_us()?));
+    let used = || Outcome::Ok((sent_bytes(&relays.link_reports()), relays.usage()?.cpu_us));
     let mut before = None;
     for (number, planned) in plan.iter().enumerate() {
         sleep_until(began + planned.at).await;
@@ -86,10 +72,7 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -
                 .map_err(Failure::failed)?;
             continue;
         }
-        if planned.index == 0 {
-            publishers[planned.kind].group(planned.group, frame.timestamp, unix_micros());
-        }
-        publishers[planned.kind].frame(frame);
+        frames::send(&publishers[planned.kind], planned.group, frame);
     }
     let (before, after) = (before.unwrap_or_default(), used()?);
     let mut run = Run {
@@ -112,10 +95,8 @@ async fn receive(
     began: Instant,
     arrived: mpsc::UnboundedSender<Arrival>,
 ) {
-    while let Some(event) = subscription.next().await {
-        if let LocalEvent::Frame { frame, .. } = event {
-            let _ = arrived.send(Arrival::of(frame.payload, began.elapsed()));
-        }
+    while let Some(frame) = load::next_frame(&mut subscription).await {
+        let _ = arrived.send(Arrival::of(frame.payload, began.elapsed()));
     }
 }
 

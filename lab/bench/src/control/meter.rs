@@ -2,12 +2,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use longspan_command::{Failure, Outcome};
+use longspan_command::Outcome;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::Backbone;
-use crate::{cluster::Cluster, report::round, usage::Usage};
+use crate::{loopback::Loopback, report::round, usage::Usage};
 
 /// The counters at one moment.
 pub struct Reading {
@@ -23,13 +23,12 @@ pub struct Reading {
 
 impl Reading {
     pub async fn take(
-        cluster: &Cluster,
+        cluster: &Loopback,
         controller: usize,
         backbone: &Backbone,
     ) -> Outcome<Reading> {
         let revisions = cluster.etcd_metric("etcd_debugging_mvcc_current_revision");
         let expired = cluster.etcd_metric("etcd_debugging_server_lease_expired_total");
-        let own = Usage::of(std::process::id());
         Ok(Reading {
             revision: revisions.await?.into_iter().fold(0.0, f64::max),
             expired_leases: expired.await?.iter().sum::<f64>() as u64,
@@ -37,7 +36,7 @@ impl Reading {
             usage: [
                 cluster.controller_usage(controller)?,
                 cluster.etcd_usage()?,
-                own.ok_or_else(|| Failure::failed("cannot read /proc"))?,
+                Usage::own(),
             ],
             bytes: backbone.bytes.each_ref().map(|it| it.load(Relaxed)),
             sessions: backbone.sessions.load(Relaxed),

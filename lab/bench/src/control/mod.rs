@@ -20,7 +20,7 @@ use std::{
 
 use clap::value_parser;
 use futures_util::{StreamExt, stream};
-use longspan_command::{Failure, Outcome, local::pki::Authority, open_files};
+use longspan_command::{Failure, Outcome, open_files};
 use longspan_proto::hash::mix64;
 use serde_json::{Value, json};
 use tokio::{
@@ -34,12 +34,15 @@ use self::{
     node::{Connection, Node, Until},
 };
 use crate::{
-    cluster::{self, Cluster, wait_until},
+    etcd::Etcd,
+    loopback::{Config, Loopback},
     report::{self, Distribution},
+    wait,
 };
 
 /// Between the starts of two nodes.
 const JOIN_PAUSE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Rooms that are being filled in at once.
 const FILLING: usize = 256;
 /// A failover is over when no room has been sent for this long.
@@ -114,7 +117,7 @@ struct Run<'a> {
     tasks: JoinSet<()>,
     nodes: Vec<Arc<Node>>,
     backbone: Arc<Backbone>,
-    cluster: Cluster,
+    cluster: Loopback,
 }
 
 pub async fn run(args: &Args) -> Outcome<Value> {
@@ -164,25 +167,30 @@ impl Run<'_> {
         if let Some(why) = open_files::shortfall(count) {
             return Err(Failure::failed(why));
         }
-        let authority = Authority::new()?;
+        let config = Config {
+            controllers: args.controllers.into(),
+            relays: 0,
+            edges: 0,
+            etcd: Some(Etcd {
+                binary: &args.etcd,
+                no_fsync: args.no_fsync,
+            }),
+            is_secure: true,
+            binary: args.program.as_deref(),
+            ..Config::default()
+        };
+        let cluster = Loopback::start(config).await?;
+        let authority = &cluster.authority;
         let node = |number| {
             let info = layout.node(number);
             let pair = authority.issue(&info.id)?;
             Ok(Arc::new(Node::new(number, info, &authority.pem(), pair)))
         };
         let nodes = (0..count).map(node).collect::<Outcome<_>>()?;
-        let options = cluster::Options {
-            etcd: Some(&args.etcd),
-            no_fsync: args.no_fsync,
-            controllers: args.controllers.into(),
-            program: args.program.clone(),
-            clock: None,
-        };
-        let cluster = Cluster::start(options, &authority).await?;
         let changes = f64::from(u32::from(args.link_changes) * args.stretch);
         let backbone = Arc::new(Backbone {
             layout,
-            urls: cluster.urls.clone(),
+            urls: cluster.controller_urls.clone(),
             change_chance: (changes / f64::from(args.relays)).min(1.0),
             stretch: args.stretch,
             bytes: Default::default(),
@@ -238,7 +246,9 @@ impl Run<'_> {
                 .spawn(connection::run(node.clone(), self.backbone.clone()));
         }
         let is_routed = async || self.reached(|it| it.routed).is_some();
-        let routed = wait_until(self.limit(), is_routed).await.then_some(());
+        let routed = wait::until(self.limit(), POLL_INTERVAL, is_routed)
+            .await
+            .then_some(());
         routed.ok_or_else(|| self.late("all nodes have routes"))
     }
 
@@ -271,24 +281,24 @@ impl Run<'_> {
         }
         let mut accepted = Distribution::new();
         for waited in publishers.join_all().await.into_iter().flatten().flatten() {
-            accepted.record_us(waited.as_micros() as u64);
+            accepted.record(waited);
         }
         accepted
     }
 
     /// Kills the leader. A time is null if some node did not get that far.
     async fn fail_over(&mut self) -> Outcome<Value> {
-        if self.cluster.leader().await != Some(0) {
+        if self.cluster.leading_controller().await != Some(0) {
             return Err(Failure::failed(
                 "the leader lost its election under the load",
             ));
         }
         let mut before = Vec::new();
-        for standby in 1..self.cluster.urls.len() {
+        for standby in 1..self.cluster.controller_urls.len() {
             before.push(self.reading(standby).await?);
         }
         let killed = Instant::now();
-        self.cluster.kill(0).await?;
+        self.cluster.nodes.kill("controller-1").await?;
         let stages = || {
             let stages = [
                 self.reached(|it| Some(it.welcomed).filter(|at| *at > killed)),
@@ -297,16 +307,17 @@ impl Run<'_> {
             ];
             stages.map(|at| Some(report::round((at? - killed).as_secs_f64(), 1)))
         };
-        wait_until(self.limit(), async || stages().iter().all(Option::is_some)).await;
+        let is_over = async || stages().iter().all(Option::is_some);
+        wait::until(self.limit(), POLL_INTERVAL, is_over).await;
         // A room that a node holds is not sent again, so the last one is known only when none has come for a while.
         let is_quiet = async || {
             self.reached(|it| Some(it.rooms_complete))
                 .is_none_or(|at| at.elapsed() > QUIET)
         };
         sleep(QUIET).await;
-        wait_until(self.limit(), is_quiet).await;
+        wait::until(self.limit(), POLL_INTERVAL, is_quiet).await;
         let [sessions, routes, rooms] = stages();
-        let leader = self.cluster.leader().await;
+        let leader = self.cluster.leading_controller().await;
         let leader = leader.ok_or_else(|| self.late("another controller leads"))?;
         let mut after = self.reading(leader).await?;
         // Without that of the killed leader's election.

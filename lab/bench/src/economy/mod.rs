@@ -12,7 +12,7 @@ mod scenario;
 
 use std::path::PathBuf;
 
-use longspan_command::{Failure, Format, Outcome, output};
+use longspan_command::{Format, Outcome};
 use serde_json::{Value, json};
 
 use self::{
@@ -69,8 +69,7 @@ pub fn run(args: &Args) -> Outcome<Value> {
             .enumerate()
             .map(|(at, it)| (it.1, points(at)))
             .collect();
-        std::fs::write(file, plot::svg(&policies))
-            .map_err(|why| Failure::failed(format!("cannot write {}: {why}", file.display())))?;
+        crate::svg::write(file, &plot::svg(&policies))?;
     }
     let mut report = figures(&days);
     report["days"] = days.chunks(1).map(figures).collect();
@@ -78,9 +77,6 @@ pub fn run(args: &Args) -> Outcome<Value> {
 }
 
 pub fn print(report: &Value, format: Format) -> Outcome {
-    if format == Format::Json {
-        return output::json(report);
-    }
     let rows = POLICIES.map(|(key, name)| json!({ "name": name, "is": report["policies"][key] }));
     let columns = [
         ("POLICY", "/name"),
@@ -89,13 +85,7 @@ pub fn print(report: &Value, format: Format) -> Outcome {
         ("AUDIO ON TIME, %", "/is/audio_on_time_percent"),
         ("MOVES PER HOUR", "/is/moves_per_hour"),
     ];
-    output::list(format, &rows, &columns)?;
-    output::print("\n")?;
-    let mut rest = report.clone();
-    if let Value::Object(rest) = &mut rest {
-        rest.retain(|key, _| key != "policies" && key != "days");
-    }
-    output::object(format, &rest)
+    report::print_with_table(report, format, &rows, &columns, &["policies", "days"])
 }
 
 fn simulate(seed: u64, samples: &Samples) -> Day {

@@ -1,6 +1,6 @@
 //! Cost against stalls as SVG 1.1, with a point for each policy and seed. Pure.
 
-use std::fmt::Write;
+use crate::svg::{CENTRED, GRID, Svg};
 
 const WIDTH: f64 = 640.0;
 const HEIGHT: f64 = 380.0;
@@ -27,50 +27,24 @@ pub fn svg(policies: &[(&str, Vec<(f64, f64)>)]) -> String {
     let y = |stalls: f64| {
         BOTTOM - (BOTTOM - TOP) * (stalls.max(LEAST_STALLS).log10() - low) / (high - low)
     };
-    let (title, middle) = (
-        "Cost and stalls of one school day, for each seed",
-        (LEFT + RIGHT) / 2.0,
-    );
-    let mut out = format!(
-        r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" width="{WIDTH}" height="{HEIGHT}" role="img" font-family="system-ui, 'DejaVu Sans', sans-serif" font-size="11" fill="#24292f">
-<title>{title}</title>
-<rect width="{WIDTH}" height="{HEIGHT}" rx="6" fill="#ffffff"/>
-<text x="14" y="24" font-size="15" font-weight="600">{title}</text>
-<text x="{middle}" y="{}" text-anchor="middle">cost, USD</text>
-<text transform="translate(16 {}) rotate(-90)" text-anchor="middle">stalls per room and hour</text>
-"##,
-        HEIGHT - 12.0,
-        (TOP + BOTTOM) / 2.0
-    );
-    for cost in (0..=steps as u32).map(|it| f64::from(it) * step) {
-        let (x, below) = (x(cost), BOTTOM + 16.0);
-        let _ = writeln!(
-            out,
-            r##"<path d="M{x:.1} {TOP}V{BOTTOM}" stroke="#d8dee4"/><text x="{x:.1}" y="{below}" text-anchor="middle">{cost}</text>"##
-        );
+    let title = "Cost and stalls of one school day, for each seed";
+    let mut svg = Svg::new(title, WIDTH, HEIGHT);
+    svg.text((LEFT + RIGHT) / 2.0, HEIGHT - 12.0, CENTRED, "cost, USD");
+    svg.vertical_label((TOP + BOTTOM) / 2.0, "stalls per room and hour");
+    for cost in (0..=steps as u32).map(|n| f64::from(n) * step) {
+        svg.path(&format!("M{:.1} {TOP}V{BOTTOM}", x(cost)), GRID);
+        svg.text(x(cost), BOTTOM + 16.0, CENTRED, cost);
     }
-    for stalls in (low as i32..=high as i32).map(|it| 10f64.powi(it)) {
-        let (y, beside) = (y(stalls), LEFT - 6.0);
-        let _ = writeln!(
-            out,
-            r##"<path d="M{LEFT} {y:.1}H{RIGHT}" stroke="#d8dee4"/><text x="{beside}" y="{:.1}" text-anchor="end">{stalls}</text>"##,
-            y + 4.0
-        );
+    for stalls in (low as i32..=high as i32).map(|decade| 10f64.powi(decade)) {
+        svg.level((LEFT, RIGHT), y(stalls), GRID, stalls);
     }
     for (at, ((name, points), colour)) in policies.iter().zip(COLOURS).enumerate() {
         let legend = (RIGHT + 20.0, TOP + 8.0 + 20.0 * at as f64);
-        let _ = writeln!(
-            out,
-            r#"<text x="{}" y="{}">{name}</text>"#,
-            legend.0 + 10.0,
-            legend.1 + 4.0
-        );
+        svg.text(legend.0 + 10.0, legend.1 + 4.0, "", name);
+        let style = format!(r#"r="4" fill="{colour}" fill-opacity="0.8""#);
         for (x, y) in points.iter().map(|it| (x(it.0), y(it.1))).chain([legend]) {
-            let _ = writeln!(
-                out,
-                r#"<circle cx="{x:.1}" cy="{y:.1}" r="4" fill="{colour}" fill-opacity="0.8"/>"#
-            );
+            svg.circle(x, y, &style);
         }
     }
-    out + "</svg>\n"
+    svg.finish()
 }

@@ -10,7 +10,10 @@ use longspan_lab::{
 use serde_json::Value;
 
 use super::{Args, Fault};
-use crate::testbed::{EdgePlacement, HostRuntime, Site, Testbed, TestbedConfig};
+use crate::{
+    runtime::SideRuntime,
+    testbed::{self, EdgePlacement, Site, Testbed, TestbedConfig, edge_host},
+};
 
 /// One-way delay between a user and the nearest edge: a home connection and its provider.
 pub(super) const ACCESS_DELAY: Duration = Duration::from_millis(15);
@@ -21,7 +24,7 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Edges and their users, by the index of their region in `--regions`.
 pub(super) struct Edges {
-    testbed: Testbed,
+    pub(super) testbed: Testbed,
 }
 
 impl Edges {
@@ -49,7 +52,7 @@ impl Edges {
     }
 
     /// Runs tasks in the network of a region's users.
-    pub(super) fn users(&self, at: usize) -> Outcome<&HostRuntime> {
+    pub(super) fn users(&self, at: usize) -> Outcome<&SideRuntime> {
         self.site(at).users()
     }
 
@@ -63,23 +66,12 @@ impl Edges {
         self.site(at).area.edge.rtmp.to_string()
     }
 
-    /// Injects the fault into an edge.
-    pub(super) fn inject(&mut self, fault: Fault, at: usize) -> Outcome {
+    /// The fault at an edge.
+    pub(super) fn fault(&self, fault: Fault, at: usize) -> testbed::Fault {
+        let area = &self.site(at).area;
         match fault {
-            Fault::Kill => {
-                self.testbed.sites[at].kill_edge();
-                Ok(())
-            }
-            Fault::Blackhole => self.testbed.isolate_edge(self.site(at), true),
-        }
-    }
-
-    /// Ends the fault. The edge takes a while to be ready again.
-    pub(super) fn repair(&mut self, fault: Fault, at: usize) -> Outcome {
-        let edge = self.site(at).area.edge.id.clone();
-        match fault {
-            Fault::Kill => self.testbed.start_edge(&edge),
-            Fault::Blackhole => self.testbed.isolate_edge(self.site(at), false),
+            Fault::Kill => testbed::Fault::Kill(area.edge.id.clone()),
+            Fault::Blackhole => self.testbed.isolation(&edge_host(&area.region)),
         }
     }
 
@@ -91,7 +83,7 @@ impl Edges {
             let request = async move {
                 http::request(hyper::Method::GET, &url, None, None, HTTP_TIMEOUT).await
             };
-            let answer = self.site(at).run(request).await.flatten();
+            let answer = self.site(at).runtime.run(request).await.flatten();
             let answer = answer.map_err(|why| why.to_string())?;
             let room: Value =
                 serde_json::from_slice(&answer.body).map_err(|why| why.to_string())?;
@@ -102,11 +94,6 @@ impl Edges {
         };
         let what = format!("{} is cold", self.site(at).area.edge.id);
         self.testbed.until(COLD_TIMEOUT, &what, is_cold).await
-    }
-
-    /// See [`Testbed::lab_errors`].
-    pub(super) fn lab_errors(&self) -> Outcome<Value> {
-        self.testbed.lab_errors()
     }
 
     fn site(&self, at: usize) -> &Site {

@@ -22,10 +22,7 @@ use longspan_command::{Failure, Outcome, output};
 use serde_json::{Value, json};
 
 use self::edges::{ACCESS_DELAY, Edges};
-use super::{
-    in_lab,
-    report::{self, Distribution},
-};
+use crate::{frames, in_lab, report};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
@@ -92,10 +89,10 @@ pub fn run(args: &Args) -> Outcome<Value> {
 }
 
 async fn run_on_testbed(args: &Args) -> Outcome<Value> {
-    let mut edges = Edges::start(args).await?;
+    let edges = Edges::start(args).await?;
     let figures = match args.publisher {
-        false => viewer_trials::run(args, &mut edges).await?,
-        true => publisher_trials::run(args, &mut edges).await?,
+        false => viewer_trials::run(args, &edges).await?,
+        true => publisher_trials::run(args, &edges).await?,
     };
     let mut all = json!({
         "fault": match args.fault { Fault::Kill => "kill", Fault::Blackhole => "blackhole" },
@@ -103,24 +100,15 @@ async fn run_on_testbed(args: &Args) -> Outcome<Value> {
         "profile": args.profile,
         "access_ms": ACCESS_DELAY.as_millis() as u64,
         "trials": args.trials,
-        "lab_faulty": edges.lab_errors()?,
+        "lab_faulty": edges.testbed.lab_errors()?,
     });
-    if let (Value::Object(all), Value::Object(figures)) = (&mut all, figures) {
-        all.extend(figures);
-    }
+    all = report::merge(all, figures);
     Ok(report::report(args.seed, all))
 }
 
-/// Time from the start of a trial to its fault. The golden ratio spreads faults evenly over a group of pictures.
+/// Time from the start of a trial to its fault. Faults are spread over a group of the sample lesson.
 fn fault_time(seed: u64, trial: u32) -> Duration {
-    /// The sample lesson has a key frame every two seconds.
-    const GROUP: f64 = 2.0;
-    let n = seed.wrapping_add(u64::from(trial)) % 1_000_000;
-    Duration::from_secs_f64(1.0 + GROUP * (n as f64 * 0.618_033_988_75).fract())
-}
-
-fn record(distribution: &mut Distribution, took: Duration) {
-    distribution.record_us(took.as_micros() as u64);
+    Duration::from_secs(1) + frames::offset(seed.wrapping_add(trial.into()))
 }
 
 #[cfg(test)]

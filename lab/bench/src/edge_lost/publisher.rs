@@ -8,7 +8,7 @@ use tokio::{
 };
 
 use super::{ROOM, STREAM, TIMEOUT};
-use crate::{rtmp_publisher::Publisher, testbed::HostRuntime};
+use crate::{rtmp_publisher::Publisher, runtime::SideRuntime};
 
 /// A running publisher. Dropping it closes its connection.
 pub(super) struct Publishing {
@@ -19,7 +19,7 @@ pub(super) struct Publishing {
 
 impl Publishing {
     /// Connects to an edge (`HOST:PORT`) and returns once the edge has accepted the stream.
-    pub(super) async fn start(users: &HostRuntime, rtmp: String) -> Outcome<Publishing> {
+    pub(super) async fn start(users: &SideRuntime, rtmp: String) -> Outcome<Publishing> {
         let started = async move {
             let publisher = Publisher::start(&rtmp, &format!("{ROOM}/{STREAM}")).await?;
             Ok((publisher, Instant::now()))

@@ -16,7 +16,6 @@ use super::{
     edges::Edges,
     fault_time,
     publisher::Publishing,
-    record,
     viewer::{ShownTag, Viewer},
     viewer_trials::OrderCheck,
 };
@@ -27,7 +26,7 @@ const CHECK_AFTER: Duration = Duration::from_secs(1);
 const EVENT_QUEUE: usize = 4_096;
 
 /// Runs all trials. The publisher is in the first region and alternates between the edges of the first two.
-pub(super) async fn run(args: &Args, edges: &mut Edges) -> Outcome<Value> {
+pub(super) async fn run(args: &Args, edges: &Edges) -> Outcome<Value> {
     let (mut accepted, mut continued) = (Distribution::new(), Distribution::new());
     let mut publishing = Publishing::start(edges.users(0)?, edges.rtmp(0)).await?;
     let mut viewers = Viewers::start(edges)?;
@@ -35,14 +34,15 @@ pub(super) async fn run(args: &Args, edges: &mut Edges) -> Outcome<Value> {
     for trial in 0..args.trials {
         let [lost, other] = [0, 1].map(|n| (trial as usize + n) % 2);
         viewers.check_for(fault_time(args.seed, trial)).await?;
-        edges.inject(args.fault, lost)?;
+        let fault = edges.fault(args.fault, lost);
+        edges.testbed.inject(&fault).await?;
         let connection_lost = timeout(args.gives_up, publishing.broken());
         // With or without an error, the publisher tries the other edge now.
         let _ = viewers.check_while(connection_lost).await;
         let attempt = Instant::now();
         let mut next = Publishing::start(edges.users(0)?, edges.rtmp(other)).await?;
         let took = next.accepted - attempt;
-        record(&mut accepted, took);
+        accepted.record(took);
         let started_at = viewers.wait_for_new_stream().await?;
         let key = next.first_key().await?;
         let waits: Vec<Duration> = started_at
@@ -54,9 +54,9 @@ pub(super) async fn run(args: &Args, edges: &mut Edges) -> Outcome<Value> {
             trial + 1,
             args.trials
         );
-        waits.iter().for_each(|took| record(&mut continued, *took));
+        waits.iter().for_each(|took| continued.record(*took));
         // The failed edge comes back with its cached stream and the open connection of the publisher.
-        edges.repair(args.fault, lost)?;
+        edges.testbed.repair(&fault).await?;
         // It is ready once it delivers the stream.
         let mut probe = Viewer::new(edges.users(lost)?, &[edges.http(lost)], PATH);
         viewers.check_while(probe.next_within(TIMEOUT)).await?;

@@ -5,15 +5,16 @@ use std::time::Duration;
 use longspan_command::{Failure, Outcome};
 use longspan_media::{Kind, flv};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
     sync::mpsc,
     task::{self, AbortHandle, JoinSet},
     time::{Instant, timeout},
 };
 
 use super::playhead::{Playhead, Received};
-use crate::testbed::HostRuntime;
+use crate::{
+    runtime::SideRuntime,
+    viewers::{FlvTags, Server, Socket},
+};
 
 /// After this time without data the viewer connects to the next edge, like the TypeScript client
 /// (`web/client/src/media/failover.ts`).
@@ -76,7 +77,7 @@ pub(super) struct Viewer {
 
 impl Viewer {
     /// Plays `path` (`/live/…`) from the first of the edges `hosts` (`HOST:PORT`).
-    pub(super) fn new(users: &HostRuntime, hosts: &[String], path: &str) -> Viewer {
+    pub(super) fn new(users: &SideRuntime, hosts: &[String], path: &str) -> Viewer {
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let mut viewer = Viewer {
             runtime: users.handle().clone(),
@@ -236,13 +237,13 @@ impl Viewer {
     }
 }
 
-async fn connected(host: &str) -> std::io::Result<TcpStream> {
+async fn connected(server: &Server) -> Outcome<Socket> {
     let again = async {
         tokio::time::sleep(RETRY_DELAY).await;
-        TcpStream::connect(host).await
+        server.connect().await
     };
     tokio::select! {
-        first = TcpStream::connect(host) => first,
+        first = server.connect() => first,
         second = again => second,
     }
 }
@@ -253,48 +254,14 @@ async fn read(
     path: &str,
     sender: &mpsc::Sender<(task::Id, Event)>,
     delivered: &mut bool,
-) -> std::io::Result<()> {
-    let mut tcp = timeout(CONNECT_TIMEOUT, connected(host)).await??;
-    tcp.set_nodelay(true)?;
-    // The answer to an HTTP/1.0 request is not chunked: the FLV file follows the head.
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
-    tcp.write_all(request.as_bytes()).await?;
-    let mut head = Vec::new();
-    let mut reader = None;
-    let mut bytes = vec![0; 64 * 1024];
+) -> Outcome {
+    let server = Server::plain(host);
+    let socket = timeout(CONNECT_TIMEOUT, connected(&server)).await;
+    let mut tags = FlvTags::request(&server, socket.map_err(Failure::failed)??, path).await?;
     loop {
-        let read = tcp.read(&mut bytes).await?;
-        if read == 0 {
-            return Ok(());
-        }
-        let at = Instant::now();
-        let reader = match &mut reader {
-            Some(reader) => {
-                flv::Reader::push(reader, &bytes[..read]);
-                reader
-            }
-            None => {
-                head.extend_from_slice(&bytes[..read]);
-                let Some(end) = head.windows(4).position(|four| four == b"\r\n\r\n") else {
-                    continue;
-                };
-                if head.get(9..12) != Some(b"200") {
-                    return Err(std::io::Error::other("refused"));
-                }
-                let fresh = reader.insert(flv::Reader::new());
-                fresh.push(&head[end + 4..]);
-                fresh
-            }
-        };
-        while let Some(tag) = reader.next_tag().map_err(std::io::Error::other)? {
-            *delivered = true;
-            if sender
-                .send((task::id(), Event::Tag(at, tag)))
-                .await
-                .is_err()
-            {
-                return Ok(());
-            }
-        }
+        let tag = tags.next().await?;
+        *delivered = true;
+        let sent = sender.send((task::id(), Event::Tag(Instant::now(), tag)));
+        sent.await.map_err(Failure::failed)?;
     }
 }

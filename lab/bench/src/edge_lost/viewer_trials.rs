@@ -11,7 +11,6 @@ use super::{
     edges::Edges,
     fault_time,
     publisher::Publishing,
-    record,
     viewer::{SILENCE_TIMEOUT, ShownTag, Viewer},
 };
 use crate::report::Distribution;
@@ -22,7 +21,7 @@ const MAX_ATTEMPTS: u32 = 5;
 const CHECK_AFTER: Duration = Duration::from_secs(1);
 
 /// Runs all trials.
-pub(super) async fn run(args: &Args, edges: &mut Edges) -> Outcome<Value> {
+pub(super) async fn run(args: &Args, edges: &Edges) -> Outcome<Value> {
     let (second, lost) = (edges.len() - 2, edges.len() - 1);
     let (mut gap, mut order) = (Distribution::new(), OrderCheck::default());
     let mut not_at_key = 0;
@@ -39,7 +38,8 @@ pub(super) async fn run(args: &Args, edges: &mut Edges) -> Outcome<Value> {
             last = viewer.next_within(TIMEOUT).await?;
             order.count(&last);
         }
-        edges.inject(args.fault, lost)?;
+        let fault = edges.fault(args.fault, lost);
+        edges.testbed.inject(&fault).await?;
         let took = loop {
             let tag = viewer.next_within(TIMEOUT).await?;
             order.count(&tag);
@@ -50,9 +50,9 @@ pub(super) async fn run(args: &Args, edges: &mut Edges) -> Outcome<Value> {
             last = tag;
         };
         eprintln!("{} of {}: {took:.0?}", trial + 1, args.trials);
-        record(&mut gap, took);
+        gap.record(took);
         let over = Instant::now() + CHECK_AFTER;
-        edges.repair(args.fault, lost)?;
+        edges.testbed.repair(&fault).await?;
         while Instant::now() < over {
             order.count(&viewer.next_within(TIMEOUT).await?);
         }

@@ -8,17 +8,20 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{SinkExt, StreamExt};
+use futures_util::FutureExt;
 use longspan_command::{Failure, Outcome};
 use rand::{Rng, seq::IteratorRandom};
 use serde_json::{Value, json};
-use tokio::{net::TcpStream, sync::watch, task::JoinHandle};
-use tokio_tungstenite::{
-    MaybeTlsStream, WebSocketStream, connect_async,
-    tungstenite::{Message, client::IntoClientRequest},
+use tokio::{
+    sync::watch,
+    task::JoinHandle,
+    time::{sleep, timeout},
 };
 
-use crate::testbed::Testbed;
+use crate::{
+    member_socket::{self, Socket},
+    testbed::Testbed,
+};
 
 const ROOM: &str = "failover-chat";
 /// Messages a second.
@@ -29,8 +32,6 @@ const MAX_PER_TICK: usize = 3;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time limit until a member has joined.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-
-type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
 /// The running chat. Call [`Chat::end`] for its result.
 pub struct Chat {
@@ -52,15 +53,6 @@ struct Received {
     closed: bool,
 }
 
-/// What happened to all messages.
-#[derive(Debug)]
-pub struct ChatResult {
-    pub sent: u64,
-    pub lost: u64,
-    pub repeated: u64,
-    pub out_of_order: u64,
-}
-
 impl Chat {
     /// Joins with both members and starts to publish.
     pub async fn start(testbed: &Testbed, rng: &mut impl Rng) -> Outcome<Chat> {
@@ -68,10 +60,10 @@ impl Chat {
         let (writer, reader) = (sites[0], sites[1]);
         let join = |at: usize| {
             let url = format!("ws://{}/rooms/{ROOM}/messages", sites[at].area.edge.http);
-            async move { join(&url, at as u64 + 1).await }
+            async move { join(&url, at as u128 + 1).await }
         };
-        let writer_socket = writer.run(join(0)).await??;
-        let reader_socket = reader.run(join(1)).await??;
+        let writer_socket = writer.runtime.run(join(0)).await??;
+        let reader_socket = reader.runtime.run(join(1)).await??;
         let sent = Arc::new(AtomicU64::new(0));
         let (stop, stopped) = watch::channel(false);
         let (update, received) = watch::channel(Received::default());
@@ -85,54 +77,38 @@ impl Chat {
         })
     }
 
-    /// Stops publishing and waits for messages in flight.
-    pub async fn end(mut self) -> Outcome<ChatResult> {
+    /// Stops publishing and waits for messages in flight. Returns the figures of the report.
+    pub async fn end(mut self) -> Value {
         self.stop.send_replace(true);
         let sent = &self.sent;
         let done =
             |received: &Received| received.count >= sent.load(Ordering::Relaxed) || received.closed;
         // Messages that are missing after the time-out count as lost.
-        let _ = tokio::time::timeout(DELIVERY_TIMEOUT, self.received.wait_for(done)).await;
+        let _ = timeout(DELIVERY_TIMEOUT, self.received.wait_for(done)).await;
         let received = *self.received.borrow();
         self.tasks.iter().for_each(JoinHandle::abort);
         let sent = sent.load(Ordering::Relaxed);
-        Ok(ChatResult {
-            sent,
-            lost: sent.saturating_sub(received.count),
-            repeated: received.repeated,
-            out_of_order: received.out_of_order,
+        json!({
+            "messages_sent": sent,
+            "messages_lost": sent.saturating_sub(received.count),
+            "messages_repeated": received.repeated,
+            "messages_out_of_order": received.out_of_order,
         })
     }
 }
 
-async fn join(url: &str, session: u64) -> Outcome<Socket> {
-    let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("{url}: {why}"));
-    let joined = async {
+async fn join(url: &str, session: u128) -> Outcome<Socket> {
+    let joined = timeout(JOIN_TIMEOUT, async {
         loop {
-            let mut request = url.into_client_request().map_err(|e| failed(&e))?;
-            let protocol = "longspan.v1+json".parse().map_err(|e| failed(&e))?;
-            request
-                .headers_mut()
-                .insert("sec-websocket-protocol", protocol);
-            let hello = json!({ "t": "hello", "session": format!("{session:032x}") });
-            if let Ok((mut socket, _)) = connect_async(request).await
-                && socket.send(Message::text(hello.to_string())).await.is_ok()
-                && let Some(Ok(Message::Text(text))) = socket.next().await
-                && serde_json::from_str::<Value>(&text).is_ok_and(|m| m["t"] == "welcome")
-            {
-                return Ok(socket);
+            match member_socket::join(url, session).await {
+                Ok(socket) => return socket,
+                // The edge or the room may not be ready yet.
+                Err(_) => sleep(Duration::from_millis(200)).await,
             }
-            // The edge or the room may not be ready yet.
-            tokio::time::sleep(Duration::from_millis(200)).await;
         }
-    };
-    tokio::time::timeout(JOIN_TIMEOUT, joined)
-        .await
-        .unwrap_or_else(|_| {
-            Err(failed(&format!(
-                "no welcome message within {JOIN_TIMEOUT:?}"
-            )))
-        })
+    });
+    let late = |_| Failure::failed(format!("{url}: no welcome message within {JOIN_TIMEOUT:?}"));
+    joined.await.map_err(late)
 }
 
 /// Publishes a message per tick. A refused message is sent again under the same number, followed by all later
@@ -144,20 +120,16 @@ async fn publish(mut socket: Socket, sent: Arc<AtomicU64>, mut stopped: watch::R
         tick.tick().await;
         due += u64::from(!*stopped.borrow_and_update());
         // Reads all answers, so that they do not fill the connection.
-        while let Some(Some(Ok(answer))) = futures_util::FutureExt::now_or_never(socket.next()) {
-            if let Message::Text(text) = answer
-                && let Some(n) = refused(&text)
+        while let Some(Ok(answer)) = member_socket::next(&mut socket).now_or_never() {
+            if answer["t"] == "err"
+                && let Some(n) = answer["n"].as_u64()
             {
                 next = next.min(n);
             }
         }
         for n in (next..=due).take(MAX_PER_TICK) {
             let message = json!({ "t": "pub", "n": n, "class": "log", "topic": "chat", "body": n });
-            if socket
-                .send(Message::text(message.to_string()))
-                .await
-                .is_err()
-            {
+            if member_socket::send(&mut socket, &message).await.is_err() {
                 return;
             }
             sent.fetch_max(n, Ordering::Relaxed);
@@ -166,21 +138,9 @@ async fn publish(mut socket: Socket, sent: Arc<AtomicU64>, mut stopped: watch::R
     }
 }
 
-/// The number of a message that was refused.
-fn refused(answer: &str) -> Option<u64> {
-    let message: Value = serde_json::from_str(answer).ok()?;
-    (message["t"] == "err").then(|| message["n"].as_u64())?
-}
-
 async fn receive(mut socket: Socket, update: watch::Sender<Received>) {
     let mut seen = std::collections::HashSet::new();
-    while let Some(Ok(message)) = socket.next().await {
-        let Message::Text(text) = message else {
-            continue;
-        };
-        let Ok(message) = serde_json::from_str::<Value>(&text) else {
-            continue;
-        };
+    while let Ok(message) = member_socket::next(&mut socket).await {
         let events = match message["t"].as_str() {
             Some("ev") => vec![message],
             Some("evs") => message["evs"].as_array().cloned().unwrap_or_default(),

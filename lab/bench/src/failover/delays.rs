@@ -29,7 +29,7 @@ impl<const LATE_MS: u64> Delays<LATE_MS> {
     ) -> Option<ExcessDelay> {
         let (limit, mut latest) = (Duration::from_millis(LATE_MS), None);
         for frame in track.excess_delays(time, |path| testbed.path_delay(path)) {
-            self.excess.record_us(frame.excess.as_micros() as u64);
+            self.excess.record(frame.excess);
             if frame.excess > limit {
                 self.late += 1;
                 let after_retransmission = frame.excess_after_retransmission > limit;

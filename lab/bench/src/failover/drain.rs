@@ -9,7 +9,7 @@ use std::{
 use longspan_command::{Failure, Outcome};
 use longspan_lab::tun::Awake;
 use longspan_proto::ids::NodeId;
-use rand::{Rng, RngExt, seq::IteratorRandom};
+use rand::{Rng, seq::IteratorRandom};
 use serde_json::{Value, json};
 
 use super::{
@@ -18,7 +18,8 @@ use super::{
 };
 use crate::{
     report::Distribution,
-    testbed::{Testbed, bench_edge},
+    testbed::{Pair, Testbed},
+    wait,
 };
 
 /// Lessons start spread over the length of a group, as the key frames of independent rooms do not coincide.
@@ -40,9 +41,6 @@ const MAX_REPLACEMENTS: u32 = 5;
 /// A frame counts as late if it took this much longer than the delay of its path.
 const LATE_MS: u64 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Indices of two sites: (publisher, viewer).
-type Pair = (usize, usize);
 
 /// The lessons that cross the relay.
 #[derive(Debug, Clone, Copy)]
@@ -91,7 +89,7 @@ impl Summary {
         let drained = until(DRAIN_TIMEOUT, async || state().await == "drained").await;
         let took = at.elapsed();
         match drained {
-            true => self.drained.record_us(took.as_micros() as u64),
+            true => self.drained.record(took),
             false => self.not_drained += 1,
         }
         let remaining = match drained {
@@ -207,22 +205,12 @@ async fn lessons_across_a_relay(
 
 /// A random relay that is an intermediate hop between two regions, and all pairs whose path crosses it.
 fn choose(testbed: &Testbed, rng: &mut impl Rng) -> Outcome<(NodeId, Vec<Pair>)> {
-    let all = 0..testbed.sites.len();
-    let pairs = all
-        .clone()
-        .flat_map(|from| all.clone().map(move |to| (from, to)));
     let mut crossings: Vec<(NodeId, Pair)> = Vec::new();
-    for (from, to) in pairs.filter(|(from, to)| from != to) {
-        let origin = NodeId::new(&bench_edge(&testbed.sites[from].area.region));
-        let paths = testbed.sites[to]
-            .node()?
-            .paths(&origin.map_err(Failure::failed)?);
-        // `Handle::paths` lists the viewer's relay first, then intermediate relays, the publisher's relay and the
-        // publisher.
-        let Some([_, middle @ .., _, _]) = paths.first().map(Vec::as_slice) else {
-            continue;
-        };
-        crossings.extend(middle.iter().map(|node| (node.clone(), (from, to))));
+    for (pair, path) in testbed.best_paths() {
+        // Each end has an edge and its relay.
+        if let [_, _, middle @ .., _, _] = &path[..] {
+            crossings.extend(middle.iter().rev().map(|node| (node.clone(), pair)));
+        }
     }
     let Some((relay, _)) = crossings.iter().choose(rng) else {
         return Err(Failure::failed(
@@ -243,9 +231,8 @@ async fn start_lessons(
 ) -> Outcome<Vec<(Pair, Lesson)>> {
     let mut lessons = Vec::new();
     for &(from, to) in pairs.iter().cycle().take(count) {
-        let stream = format!("s{:016x}", rng.random::<u64>());
         let (origin, viewer) = (testbed.sites[from].node()?, testbed.sites[to].node()?);
-        let lesson = Lesson::start(&stream, origin, viewer, load.video_kbps)?;
+        let lesson = Lesson::start(rng, origin, viewer, load.video_kbps);
         lessons.push(((from, to), lesson));
         tokio::time::sleep(START_SPREAD / load.lessons).await;
     }
@@ -264,13 +251,6 @@ async fn start_lessons(
     Ok(lessons)
 }
 
-async fn until(bound: Duration, mut holds: impl AsyncFnMut() -> bool) -> bool {
-    let deadline = Instant::now() + bound;
-    while !holds().await {
-        if Instant::now() > deadline {
-            return false;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    true
+async fn until(bound: Duration, holds: impl AsyncFnMut() -> bool) -> bool {
+    wait::until(bound, POLL_INTERVAL, holds).await
 }

@@ -7,62 +7,25 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::{Buf, BufMut, BytesMut};
-use longspan_clock::unix_micros;
-use longspan_command::{Failure, Outcome};
 use longspan_proto::{
-    ids::{Generation, NodeId, Room, RoomName, Stream, Tenant, Track, TrackId},
-    wire::{Flags, Frame, Priority, Start},
+    ids::{NodeId, TrackId},
+    wire::Start,
 };
-use longspan_relay::{
-    forward::LocalEvent,
-    node::{Handle, Publisher},
-};
+use longspan_relay::{forward::LocalEvent, node::Handle};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{task::JoinHandle, time::MissedTickBehavior};
+use rand::{Rng, RngExt};
+use tokio::task::JoinSet;
 
-use crate::testbed::PathDelay;
-
-/// The frames of a track.
-#[derive(Debug, Clone, Copy)]
-struct Kind {
-    name: &'static str,
-    fps: u32,
-    group: u32,
-    /// Bytes of a group's first frame.
-    key: usize,
-    /// Bytes of each other frame.
-    size: usize,
-    /// Of a group's first frame, and of each other.
-    priorities: (Priority, Priority),
-}
+use crate::{
+    frames::{self, Shape, Stamp},
+    testbed::PathDelay,
+};
 
 /// Default bit rate of a lesson's video.
 pub const VIDEO_KBPS: u32 = 2_500;
 
-/// 30 frames/s with a key frame every 2 s, which has an eighth of its group's bytes (80 KB at 2,500 kbit/s).
-fn video(kbps: u32) -> Kind {
-    let bytes = kbps as usize * 250;
-    let key = bytes * 16 / 125;
-    Kind {
-        name: NAMES[0],
-        fps: 30,
-        group: 60,
-        key,
-        size: (bytes - key) / 59,
-        priorities: (Priority::VideoKey, Priority::VideoDelta),
-    }
-}
-
 /// 120 kbit/s in groups of one second.
-const AUDIO: Kind = Kind {
-    name: NAMES[1],
-    fps: 50,
-    group: 50,
-    key: 300,
-    size: 300,
-    priorities: (Priority::Realtime, Priority::Realtime),
-};
+const AUDIO: Shape = Shape::uniform("audio", 50, 50, 300);
 
 /// Names of the tracks, in the order of [`Lesson::tracks`].
 pub const NAMES: [&str; 2] = ["video", "audio"];
@@ -70,14 +33,11 @@ pub const NAMES: [&str; 2] = ["video", "audio"];
 /// Payload of both tracks at [`VIDEO_KBPS`], in bit/s.
 pub const PAYLOAD_BPS: f64 = 2_500_000.0 + 120_000.0;
 
-/// Bytes of a frame's number and its send time, in µs since the lesson began.
-const STAMP: usize = 16;
-
 /// A running lesson; dropping it ends it.
 pub struct Lesson {
     stream: String,
     tracks: [SharedTrack; 2],
-    tasks: Vec<JoinHandle<()>>,
+    _tasks: JoinSet<()>,
 }
 
 type SharedTrack = Arc<Mutex<ReceivedTrack>>;
@@ -109,34 +69,22 @@ pub struct ExcessDelay {
 }
 
 impl Lesson {
-    /// Publishes at one node and subscribes at another.
-    pub fn start(stream: &str, from: &Handle, to: &Handle, video_kbps: u32) -> Outcome<Lesson> {
-        let began = Instant::now();
-        let mut tasks = Vec::new();
-        let mut tracks = Vec::new();
-        for kind in [video(video_kbps), AUDIO] {
-            let track = track(stream, kind.name)?;
-            tasks.push(tokio::spawn(publish(
-                from.publish(track.clone()),
-                kind,
-                began,
-            )));
-            let received = SharedTrack::default();
-            tasks.push(tokio::spawn(receive(
-                to.clone(),
-                track,
-                from.id().clone(),
-                received.clone(),
-                began,
-            )));
-            tracks.push(received);
-        }
-        let tracks = tracks.try_into().expect("two kinds");
-        Ok(Lesson {
-            stream: stream.to_owned(),
+    /// Publishes a stream with a random name at one node and subscribes at another.
+    pub fn start(rng: &mut impl Rng, from: &Handle, to: &Handle, video_kbps: u32) -> Lesson {
+        let stream = format!("s{:016x}", rng.random::<u64>());
+        let (began, mut tasks) = (Instant::now(), JoinSet::new());
+        let tracks = [Shape::video(video_kbps), AUDIO].map(|shape| {
+            let track = frames::track("failover", &stream, shape.name);
+            tasks.spawn(shape.publish(from.publish(track.clone()), move |_| began.elapsed()));
+            let (origin, received) = (from.id().clone(), SharedTrack::default());
+            tasks.spawn(receive(to.clone(), track, origin, received.clone(), began));
+            received
+        });
+        Lesson {
+            stream,
             tracks,
-            tasks,
-        })
+            _tasks: tasks,
+        }
     }
 
     pub fn stream(&self) -> &str {
@@ -175,12 +123,6 @@ impl Lesson {
     pub fn is_on_one_path(&self) -> bool {
         let paths: Vec<_> = self.tracks().map(|track| track.path().to_vec()).collect();
         !paths[0].is_empty() && paths[0] == paths[1]
-    }
-}
-
-impl Drop for Lesson {
-    fn drop(&mut self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -265,61 +207,18 @@ impl ReceivedTrack {
         self.ended.as_deref()
     }
 
-    fn receive(&mut self, mut payload: bytes::Bytes, began: Instant) {
-        if payload.len() < STAMP {
+    fn receive(&mut self, payload: bytes::Bytes, began: Instant) {
+        let Some(Stamp { number, sent }) = Stamp::read(&payload) else {
             return;
-        }
-        let (number, sent) = (payload.get_u64(), payload.get_u64());
+        };
         if self.numbers.insert(number) {
             let now = Instant::now();
-            let sent = began + Duration::from_micros(sent);
+            let sent = began + sent;
             self.arrivals.push((number, now));
             self.delays.push(now.saturating_duration_since(sent));
         } else {
             self.repeated += 1;
         }
-    }
-}
-
-fn track(stream: &str, name: &str) -> Outcome<TrackId> {
-    Ok(TrackId {
-        room: RoomName {
-            tenant: Tenant::default_tenant(),
-            room: Room::new("failover").map_err(Failure::failed)?,
-        },
-        stream: Stream::new(stream).map_err(Failure::failed)?,
-        track: Track::new(name).map_err(Failure::failed)?,
-        generation: Generation(1),
-    })
-}
-
-async fn publish(publisher: Publisher, kind: Kind, began: Instant) {
-    let mut tick = tokio::time::interval(Duration::from_secs(1) / kind.fps);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    for n in 0u64.. {
-        tick.tick().await;
-        let timestamp = n * 1_000_000 / u64::from(kind.fps);
-        let first = n % u64::from(kind.group) == 0;
-        if first {
-            publisher.group(n / u64::from(kind.group), timestamp, unix_micros());
-        }
-        let (size, priority) = match first {
-            true => (kind.key, kind.priorities.0),
-            false => (kind.size, kind.priorities.1),
-        };
-        let mut payload = BytesMut::zeroed(size);
-        let mut stamp = &mut payload[..STAMP];
-        stamp.put_u64(n);
-        stamp.put_u64(began.elapsed().as_micros() as u64);
-        publisher.frame(Frame {
-            timestamp,
-            flags: Flags {
-                key: first,
-                ..Flags::default()
-            },
-            priority,
-            payload: payload.freeze(),
-        });
     }
 }
 
@@ -413,14 +312,8 @@ mod tests {
     }
 
     #[test]
-    fn video_has_two_and_a_half_megabit_per_second() {
-        let video = video(VIDEO_KBPS);
-        assert_eq!(video.key, 80_000);
-        let group = video.key + (video.group as usize - 1) * video.size;
-        let bits_per_s = group as f64 * 8.0 * f64::from(video.fps) / f64::from(video.group);
-        assert!((bits_per_s / 2.5e6 - 1.0).abs() < 0.001, "{bits_per_s}");
-        let audio = f64::from(AUDIO.fps) * AUDIO.size as f64 * 8.0;
-        let all = bits_per_s + audio;
+    fn both_tracks_have_the_payload_rate() {
+        let all = Shape::video(VIDEO_KBPS).bits_per_s() + AUDIO.bits_per_s();
         assert!((all / PAYLOAD_BPS - 1.0).abs() < 0.001, "{all}");
     }
 }

@@ -1,6 +1,6 @@
-//! Chooses where on a path a fault happens, injects it and repairs it.
+//! Chooses where on a path a fault happens.
 
-use longspan_command::{Failure, Outcome};
+use longspan_command::Outcome;
 use longspan_lab::{
     wan::Profile,
     world::{Change, Effect},
@@ -11,7 +11,7 @@ use rand::{Rng, seq::IteratorRandom};
 use super::Fault;
 #[cfg(feature = "peers")]
 use super::peer_system::PeerSystem;
-use crate::testbed::Testbed;
+use crate::testbed::{self, Testbed};
 
 /// The link between the nodes at the indices `upstream` and `downstream` of `path`, or the relay between them.
 /// Paths list the publisher's edge first.
@@ -80,66 +80,29 @@ impl FaultLocation {
         }
     }
 
-    /// Injects the fault. Returns a description of it.
-    pub fn inject(&self, testbed: &mut Testbed) -> Outcome<String> {
-        let between = format!(
-            "{} → {}",
-            self.path[self.upstream], self.path[self.downstream]
-        );
-        let relay = self.relay();
-        match self.fault {
-            Fault::Blackhole => {
-                testbed.change(&self.link_change(testbed, Profile::blackhole())?)?;
-                Ok(format!("{between} cut"))
-            }
-            Fault::Oneway => {
-                testbed.change(&self.link_change(testbed, Profile::blackhole())?.one_way())?;
-                Ok(format!("{between} cut one way"))
-            }
-            Fault::Brownout => {
-                testbed.change(&self.link_change(testbed, Profile::brownout())?)?;
-                Ok(format!("{between} browned out"))
-            }
-            Fault::Kill => {
-                if let Some(site) = testbed.site_mut(relay) {
-                    site.kill_relay();
-                }
-                Ok(format!("{relay} killed"))
-            }
-            Fault::Stop => {
-                if let Some(site) = testbed.site_of(relay) {
-                    site.relay()?.freeze().map_err(Failure::failed)?;
-                }
-                Ok(format!("{relay} stopped"))
-            }
-        }
+    /// What happens to the testbed, and a description of it.
+    pub fn effect(&self, testbed: &Testbed) -> Outcome<(testbed::Fault, String)> {
+        use testbed::Fault::{Freeze, Kill, Links};
+        let (up, down, relay) = (&self.path[self.upstream], self.downstream(), self.relay());
+        let (from, to) = (testbed.region_of(up)?, testbed.region_of(down)?);
+        let link = |change, what| (Links(vec![change]), format!("{up} → {down} {what}"));
+        let brownout = Effect {
+            profile: Some(Profile::brownout()),
+            ..Effect::default()
+        };
+        Ok(match self.fault {
+            Fault::Blackhole => link(Change::cut(from, to), "cut"),
+            Fault::Oneway => link(Change::cut(from, to).one_way(), "cut one way"),
+            Fault::Brownout => link(Change::fault(from, to, brownout), "browned out"),
+            Fault::Kill => (Kill(relay.clone()), format!("{relay} killed")),
+            Fault::Stop => (Freeze(relay.clone()), format!("{relay} stopped")),
+        })
     }
 
     /// Injects the same fault into the peer system. Link faults affect both anyway.
     #[cfg(feature = "peers")]
     pub fn inject_into_peer(&self, testbed: &Testbed, peer: &mut PeerSystem) -> Outcome {
-        match testbed.site_of(self.relay()) {
-            Some(site) => peer.inject(self.fault, &site.area.region),
-            None => Ok(()),
-        }
-    }
-
-    /// Ends the fault.
-    pub fn repair(&self, testbed: &mut Testbed) -> Outcome {
-        let restore = |testbed: &Testbed| {
-            let (from, to) = self.link_ends(testbed)?;
-            Ok::<_, Failure>(Change::restore(&from, &to))
-        };
-        let relay = self.relay();
-        match self.fault {
-            Fault::Blackhole | Fault::Brownout => testbed.change(&restore(testbed)?),
-            Fault::Oneway => testbed.change(&restore(testbed)?.one_way()),
-            Fault::Kill => testbed.start_relay(relay),
-            Fault::Stop => match testbed.site_of(relay) {
-                Some(site) => site.relay()?.thaw().map_err(Failure::failed),
-                None => Ok(()),
-            },
-        }
+        peer.inject(self.fault, testbed.region_of(self.relay())?)
     }
 
     /// The part of a new path that replaces the broken one: from the nearest node that still had the track to the first
@@ -155,28 +118,6 @@ impl FaultLocation {
 
     fn relay(&self) -> &NodeId {
         &self.path[self.downstream - 1]
-    }
-
-    fn link_change(&self, testbed: &Testbed, profile: Profile) -> Outcome<Change> {
-        let (from, to) = self.link_ends(testbed)?;
-        let effect = Effect {
-            profile: Some(profile),
-            ..Effect::default()
-        };
-        Ok(Change::fault(&from, &to, effect))
-    }
-
-    /// The hosts at both ends of the link. They are named after their regions.
-    fn link_ends(&self, testbed: &Testbed) -> Outcome<(String, String)> {
-        let host = |node: &NodeId| {
-            let site = testbed.site_of(node);
-            site.map(|site| site.area.region.to_string())
-                .ok_or_else(|| Failure::failed(format!("node {node} not found")))
-        };
-        Ok((
-            host(&self.path[self.upstream])?,
-            host(&self.path[self.downstream])?,
-        ))
     }
 }
 

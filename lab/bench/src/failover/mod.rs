@@ -148,12 +148,12 @@ const MAX_FAILURES_IN_A_ROW: u32 = 5;
 async fn run_on_testbed(args: &Args) -> Outcome<Value> {
     let mut rng = ChaCha8Rng::seed_from_u64(args.seed);
     let began = Instant::now();
-    let mut testbed =
+    let testbed =
         Testbed::with_random_regions(args.regions, &args.profile, args.seed, &mut rng).await?;
     let chat = Chat::start(&testbed, &mut rng).await?;
     eprintln!("testbed ready after {:.1?}", began.elapsed());
     if args.without_controller {
-        testbed.stop_control();
+        testbed.stop_control().await?;
         eprintln!("stopped the controller and {}", testbed.store());
     }
     let steady = steady::measure(&testbed, &mut rng).await?;
@@ -161,13 +161,13 @@ async fn run_on_testbed(args: &Args) -> Outcome<Value> {
     let mut results = serde_json::Map::new();
     for option in &args.fault {
         let figures = match option.fault() {
-            Some(fault) => run_trials(args, &mut testbed, &mut rng, fault).await,
+            Some(fault) => run_trials(args, &testbed, &mut rng, fault).await,
             None => run_drains(args, &testbed, &mut rng).await?,
         };
         results.insert(option.name(), figures);
     }
-    let chat_result = chat.end().await?;
-    let mut figures = match args.fault.as_slice() {
+    let chat = chat.end().await;
+    let figures = match args.fault.as_slice() {
         [one] => results.remove(&one.name()).unwrap_or_default(),
         _ => json!({ "faults": results }),
     };
@@ -179,16 +179,10 @@ async fn run_on_testbed(args: &Args) -> Outcome<Value> {
         "store": testbed.store(),
         "without_controller": args.without_controller,
         "steady": steady,
-        "messages_sent": chat_result.sent,
-        "messages_lost": chat_result.lost,
-        "messages_repeated": chat_result.repeated,
-        "messages_out_of_order": chat_result.out_of_order,
         "seconds": report::round(began.elapsed().as_secs_f64(), 1),
         "lab_faulty": testbed.lab_errors()?,
     });
-    if let (Value::Object(figures), Value::Object(setting)) = (&mut figures, setting) {
-        figures.extend(setting);
-    }
+    let figures = report::merge(figures, report::merge(chat, setting));
     Ok(report::report(args.seed, figures))
 }
 
@@ -206,12 +200,7 @@ async fn run_drains(args: &Args, testbed: &Testbed, rng: &mut ChaCha8Rng) -> Out
 }
 
 /// Runs all trials of one fault. The lesson of the next trial starts while the backbone recovers.
-async fn run_trials(
-    args: &Args,
-    testbed: &mut Testbed,
-    rng: &mut ChaCha8Rng,
-    fault: Fault,
-) -> Value {
+async fn run_trials(args: &Args, testbed: &Testbed, rng: &mut ChaCha8Rng, fault: Fault) -> Value {
     let mut summary = Summary::default();
     let (mut ready, mut failures_in_a_row) = (None, 0);
     #[cfg(feature = "peers")]

@@ -12,7 +12,7 @@ use std::{
     net::SocketAddr,
     path::PathBuf,
     process::Command,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use longspan_command::{Failure, Outcome};
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::Fault;
-use crate::{report::Distribution, testbed::Testbed};
+use crate::{report::Distribution, testbed::Testbed, wait};
 
 /// The UDP port of its relays.
 const PORT: u16 = 4443;
@@ -76,7 +76,8 @@ impl PeerSystem {
             let mut command = Command::new(program);
             command.args(words).arg(part).args(arguments);
             let log = folder.path().join(format!("{part}-{region}"));
-            let process = testbed.site_in(region)?.spawn_process(command, &log)?;
+            let process = testbed.host(region)?.spawn(command, &log);
+            let process = process.map_err(Failure::failed)?;
             tokio::time::sleep(LISTEN_DELAY).await;
             if process.ended().map_err(Failure::failed)?.is_some() {
                 let why = fs::read_to_string(&log).unwrap_or_default();
@@ -114,16 +115,13 @@ impl PeerSystem {
             _clients: [publisher, receiver],
             _folder: folder,
         };
-        let started_at = Instant::now();
-        while peer.frames().len() < FLOWING_FRAMES {
-            if started_at.elapsed() > START_TIMEOUT {
-                let why = fs::read_to_string(&peer.received).unwrap_or_default();
-                return Err(Failure::failed(format!(
-                    "the guest delivered no media from {first} to {last} within {START_TIMEOUT:?} {}",
-                    why.lines().next_back().unwrap_or_default()
-                )));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+        let flows = async || peer.frames().len() >= FLOWING_FRAMES;
+        if !wait::until(START_TIMEOUT, POLL_INTERVAL, flows).await {
+            let why = fs::read_to_string(&peer.received).unwrap_or_default();
+            return Err(Failure::failed(format!(
+                "the guest delivered no media from {first} to {last} within {START_TIMEOUT:?} {}",
+                why.lines().next_back().unwrap_or_default()
+            )));
         }
         Ok(peer)
     }
@@ -143,14 +141,12 @@ impl PeerSystem {
 
     /// Waits until media flows again after the fault at `at`, or for too long.
     pub async fn measure(&self, at: SystemTime) -> FaultImpact {
-        let since = Instant::now();
         let newer = |frames: &[(u64, u64)]| {
             let flows = at + IN_FLIGHT;
             frames.iter().filter(|(us, _)| *us > micros(flows)).count()
         };
-        while since.elapsed() < RECOVERY_TIMEOUT && newer(&self.frames()) < FLOWING_FRAMES {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        let flows = async || newer(&self.frames()) >= FLOWING_FRAMES;
+        wait::until(RECOVERY_TIMEOUT, POLL_INTERVAL, flows).await;
         let frames = self.frames();
         impact(&frames, micros(at), newer(&frames) >= FLOWING_FRAMES)
     }
@@ -222,7 +218,7 @@ pub struct Summary {
 impl Summary {
     pub fn add(&mut self, result: &FaultImpact) {
         match result.gap {
-            Some(gap) => self.gap.record_us(gap.as_micros() as u64),
+            Some(gap) => self.gap.record(gap),
             None => self.not_healed += 1,
         }
         self.lost += result.lost;

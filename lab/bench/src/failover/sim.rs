@@ -2,15 +2,13 @@
 
 use std::{
     cmp::Reverse,
-    sync::atomic::{AtomicU32, Ordering},
-    thread,
+    iter, thread,
     time::{Duration, Instant},
 };
 
 use longspan_command::{Failure, Outcome};
 use longspan_lab::wan::Profile;
 use longspan_sim::{
-    Stability,
     failover::{self, Found, Series, Verdicts, verdicts},
     stability,
 };
@@ -28,7 +26,7 @@ const LISTED_TRIALS: usize = 5;
 /// Length of the brownout in which path changes are counted.
 const LONG_BROWNOUT: Duration = Duration::from_secs(3_600);
 /// Links that are watched for false failure verdicts: one for each trial, up to this number.
-const WATCHED_LINKS: u64 = 8;
+const WATCHED_LINKS: u32 = 8;
 const WATCHED_HOURS: f64 = 13.0;
 /// Worlds without faults: one for each world with faults, up to this number. And how long each is watched.
 const QUIET_WORLDS: u32 = 8;
@@ -76,24 +74,13 @@ pub fn run(args: &Args) -> Outcome<Value> {
 }
 
 fn trials(args: &Args, fault: Fault, profile: &Profile) -> Vec<Found> {
-    let (next, found) = (AtomicU32::new(0), Mutex::new(Vec::new()));
-    let worlds = args.trials.div_ceil(TRIALS_PER_WORLD);
-    on_all_cores(|| {
-        loop {
-            let world = next.fetch_add(1, Ordering::Relaxed);
-            if world >= worlds {
-                return;
-            }
-            let trials = TRIALS_PER_WORLD.min(args.trials - world * TRIALS_PER_WORLD);
-            let mut series = begin(args, fault, profile, u64::from(world));
-            for _ in 0..trials {
-                // This world may have no path that is long enough. Another one may.
-                let Some(trial) = series.trial() else { break };
-                found.lock().push(trial);
-            }
-        }
+    let worlds = on_all_cores(args.trials.div_ceil(TRIALS_PER_WORLD), |world| {
+        let trials = TRIALS_PER_WORLD.min(args.trials - world * TRIALS_PER_WORLD);
+        let mut series = begin(args, fault, profile, u64::from(world));
+        // This world may have no path that is long enough. Another one may.
+        Vec::from_iter((0..trials).map_while(|_| series.trial()))
     });
-    found.into_inner()
+    worlds.into_iter().flatten().collect()
 }
 
 fn begin(args: &Args, fault: Fault, profile: &Profile, world: u64) -> Series {
@@ -120,7 +107,7 @@ fn summary(fault: Fault, found: &[Found]) -> Value {
     let distribution = |of: &dyn Fn(&Found) -> Option<Duration>| {
         let mut all = report::Distribution::new();
         for time in found.iter().filter_map(of) {
-            all.record_us(time.as_micros() as u64);
+            all.record(time);
         }
         all.json()
     };
@@ -188,7 +175,7 @@ fn path_changes_in_brownout(args: &Args, fault: Fault, profile: &Profile) -> Out
 
 /// Failure verdicts on links that never fail.
 fn false_downs(args: &Args) -> Value {
-    let links = WATCHED_LINKS.min(args.trials.into());
+    let links = WATCHED_LINKS.min(args.trials);
     let internet = [Profile::internet(), Profile::internet()];
     let inbound = [Profile::china_inbound(), Profile::internet()];
     let cases = [
@@ -197,25 +184,13 @@ fn false_downs(args: &Args) -> Value {
         ("china_inbound", &inbound, LinkUse::Idle),
         ("china_inbound_carrying", &inbound, LinkUse::Active),
     ];
-    let jobs: Vec<(usize, u64)> = (0..cases.len())
-        .flat_map(|case| (0..links).map(move |link| (case, link)))
-        .collect();
-    let (next, found) = (AtomicU32::new(0), Mutex::new(Vec::new()));
-    on_all_cores(|| {
-        while let Some((case, link)) = jobs.get(next.fetch_add(1, Ordering::Relaxed) as usize) {
-            let (_, profiles, need) = &cases[*case];
-            let seed = args.seed.wrapping_mul(31).wrapping_add(*link);
-            let seen = verdicts(
-                seed,
-                WATCHED_ONE_WAY,
-                (*profiles).clone(),
-                *need,
-                WATCHED_HOURS,
-            );
-            found.lock().push((*case, seen));
-        }
+    let found = on_all_cores(cases.len() as u32 * links, |job| {
+        let (case, link) = ((job / links) as usize, job % links);
+        let (_, profiles, need) = cases[case];
+        let seed = args.seed.wrapping_mul(31).wrapping_add(link.into());
+        let seen = verdicts(seed, WATCHED_ONE_WAY, profiles.clone(), need, WATCHED_HOURS);
+        (case, seen)
     });
-    let found = found.into_inner();
     let sum = |case: usize| {
         let mut all = Verdicts::default();
         for (_, seen) in found.iter().filter(|(of, _)| *of == case) {
@@ -240,32 +215,16 @@ fn false_downs(args: &Args) -> Value {
 
 /// Path changes without faults.
 fn moves_without_fault(args: &Args, profile: &Profile) -> Value {
-    let found = Mutex::new(Stability::default());
-    let next = AtomicU32::new(0);
     let worlds = args.trials.div_ceil(TRIALS_PER_WORLD).min(QUIET_WORLDS);
-    on_all_cores(|| {
-        loop {
-            let world = next.fetch_add(1, Ordering::Relaxed);
-            if world >= worlds {
-                return;
-            }
-            let seed = world_seed(args.seed, world.into());
-            let seen = stability(
-                seed,
-                args.regions as usize,
-                profile,
-                QUIET_WARM_UP,
-                QUIET_FOR,
-            );
-            let mut sum = found.lock();
-            sum.pair_hours += seen.pair_hours;
-            sum.moves += seen.moves;
-        }
+    let found = on_all_cores(worlds, |world| {
+        let (seed, regions) = (world_seed(args.seed, world.into()), args.regions as usize);
+        stability(seed, regions, profile, QUIET_WARM_UP, QUIET_FOR)
     });
-    let sum = found.into_inner();
+    let pair_hours: f64 = found.iter().map(|seen| seen.pair_hours).sum();
+    let moves: f64 = found.iter().map(|seen| seen.moves as f64).sum();
     json!({
-        "pair_hours": report::round(sum.pair_hours, 1),
-        "per_pair_hour": report::round(sum.moves as f64 / sum.pair_hours, 3),
+        "pair_hours": report::round(pair_hours, 1),
+        "per_pair_hour": report::round(moves / pair_hours, 3),
     })
 }
 
@@ -273,11 +232,19 @@ fn world_seed(seed: u64, world: u64) -> u64 {
     seed.wrapping_mul(1_000_003).wrapping_add(world)
 }
 
-fn on_all_cores(work: impl Fn() + Sync) {
-    let workers = thread::available_parallelism().map_or(1, usize::from);
+/// The results of `work` for each number below `count`, in any order.
+fn on_all_cores<T: Send>(count: u32, work: impl Fn(u32) -> T + Sync) -> Vec<T> {
+    let (numbers, results) = (Mutex::new(0..count), Mutex::new(Vec::new()));
+    let worker = || {
+        for number in iter::from_fn(|| numbers.lock().next()) {
+            let result = work(number);
+            results.lock().push(result);
+        }
+    };
     thread::scope(|scope| {
-        for _ in 0..workers {
-            scope.spawn(&work);
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(worker);
         }
     });
+    results.into_inner()
 }

@@ -5,27 +5,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_command::{Failure, Outcome};
+use longspan_command::Outcome;
 use longspan_proto::ids::{NodeId, Region};
-use rand::{Rng, RngExt};
+use rand::Rng;
 use serde_json::{Value, json};
 
-use super::{
-    lesson::{Lesson, PAYLOAD_BPS, VIDEO_KBPS},
-    timeline,
-    trial::until,
-};
-use crate::{
-    report::round,
-    testbed::{Testbed, bench_edge},
-};
+use super::{lesson::PAYLOAD_BPS, timeline, trial::start_lesson};
+use crate::{report::round, testbed::Testbed};
 
 /// Length of the measurements without and with a lesson.
 const MEASURE: Duration = Duration::from_secs(5);
 /// Wait before the second measurement, until the links know what they carry.
 const WARM_UP: Duration = Duration::from_secs(3);
-/// Time limit for the start of the lesson.
-const START_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Bytes per second on each link between regions.
 type Rates = BTreeMap<(Region, Region), f64>;
@@ -34,17 +25,11 @@ type Rates = BTreeMap<(Region, Region), f64>;
 pub async fn measure(testbed: &Testbed, rng: &mut impl Rng) -> Outcome<Value> {
     // A track that changes its path is received over both paths for a while.
     testbed.wait_settled().await;
-    let (from, to) = longest(testbed)?;
+    let paths = testbed.best_paths().into_iter();
+    let longest = paths.max_by_key(|(_, path)| path.len());
+    let pair = longest.map_or((0, 1), |(pair, _)| pair);
     let before = rates(testbed).await;
-    let stream = format!("s{:016x}", rng.random::<u64>());
-    let (origin, viewer) = (&testbed.sites[from], &testbed.sites[to]);
-    let lesson = Lesson::start(&stream, origin.node()?, viewer.node()?, VIDEO_KBPS)?;
-    if !until(START_TIMEOUT, || lesson.is_on_one_path()).await {
-        return Err(Failure::failed(format!(
-            "no media from {} to {} within {START_TIMEOUT:?}",
-            origin.area.region, viewer.area.region
-        )));
-    }
+    let lesson = start_lesson(testbed, pair, rng, Duration::ZERO).await?;
     let began = Instant::now();
     tokio::time::sleep(WARM_UP).await;
     let after = rates(testbed).await;
@@ -54,29 +39,11 @@ pub async fn measure(testbed: &Testbed, rng: &mut impl Rng) -> Outcome<Value> {
     let moved = lesson.last_path_change().is_some_and(|since| since > began);
     figures["moved"] = moved.into();
     if moved {
-        for step in timeline::failovers_since(testbed, &stream, began).await {
+        for step in timeline::failovers_since(testbed, lesson.stream(), began).await {
             eprintln!("    {step}");
         }
     }
     Ok(figures)
-}
-
-/// The sites (publisher, viewer) whose path has the most nodes.
-fn longest(testbed: &Testbed) -> Outcome<(usize, usize)> {
-    let mut longest = (0, (0, 1));
-    for (from, origin) in testbed.sites.iter().enumerate() {
-        let origin = NodeId::new(&bench_edge(&origin.area.region)).map_err(Failure::failed)?;
-        for (to, viewer) in testbed
-            .sites
-            .iter()
-            .enumerate()
-            .filter(|(to, _)| *to != from)
-        {
-            let paths = viewer.node()?.paths(&origin);
-            longest = longest.max((paths.first().map_or(0, Vec::len), (from, to)));
-        }
-    }
-    Ok(longest.1)
 }
 
 /// The links between regions on a path, in order.

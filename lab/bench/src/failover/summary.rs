@@ -36,15 +36,14 @@ pub struct Summary {
 impl Summary {
     /// Adds a completed trial.
     pub fn add(&mut self, result: &TrialResult) {
-        let us = |time: Duration| time.as_micros() as u64;
         let excess = result.gap.saturating_sub(result.backup_rtt);
         self.trials += 1;
-        self.gap.record_us(us(result.gap));
-        self.excess.record_us(us(excess));
-        self.moved.record_us(us(result.moved));
-        self.recover.record_us(us(result.recover));
+        self.gap.record(result.gap);
+        self.excess.record(excess);
+        self.moved.record(result.moved);
+        self.recover.record(result.recover);
         if let Some(detect) = result.detect {
-            self.detect.record_us(us(detect));
+            self.detect.record(detect);
         }
         self.frames_lost += result.frames_lost;
         self.frames_repeated += result.frames_repeated;

@@ -7,7 +7,7 @@ use std::{
 
 use longspan_command::{Failure, Outcome};
 use longspan_proto::ids::NodeId;
-use rand::{Rng, RngExt, seq::IndexedRandom};
+use rand::{Rng, seq::IndexedRandom};
 
 #[cfg(feature = "peers")]
 use super::peer_system::{self, PeerSystem};
@@ -18,7 +18,10 @@ use super::{
     location::FaultLocation,
     timeline,
 };
-use crate::testbed::{Testbed, bench_edge};
+use crate::{
+    testbed::{Pair, Testbed},
+    wait,
+};
 
 /// A lesson runs at least this long before its fault, so that the links know that they carry media.
 const WARM_UP: Duration = Duration::from_millis(1_500);
@@ -87,18 +90,28 @@ pub struct InjectedFault {
 
 /// Starts a lesson between two regions on whose path the fault can happen.
 pub async fn prepare(testbed: &Testbed, rng: &mut impl Rng, fault: Fault) -> Outcome<Lesson> {
-    let pairs = pairs(testbed, rng, fault)?;
-    let Some(&(from, to)) = pairs.choose(rng) else {
+    let mut paths = testbed.best_paths();
+    paths.retain(|(_, path)| location(testbed, path, rng, fault).is_some());
+    let Some(&(pair, _)) = paths.choose(rng) else {
         return Err(Failure::failed(format!(
             "no path between two of these regions allows fault {fault:?}: increase --regions"
         )));
     };
+    start_lesson(testbed, pair, rng, WARM_UP).await
+}
+
+/// Returns when the lesson is on one path, and has run for at least `warm_up`.
+pub async fn start_lesson(
+    testbed: &Testbed,
+    (from, to): Pair,
+    rng: &mut impl Rng,
+    warm_up: Duration,
+) -> Outcome<Lesson> {
     let (from, to) = (&testbed.sites[from], &testbed.sites[to]);
-    let stream = format!("s{:016x}", rng.random::<u64>());
-    let lesson = Lesson::start(&stream, from.node()?, to.node()?, VIDEO_KBPS)?;
+    let lesson = Lesson::start(rng, from.node()?, to.node()?, VIDEO_KBPS);
     let began = Instant::now();
     let runs = until(START_TIMEOUT, || {
-        began.elapsed() >= WARM_UP && lesson.is_on_one_path()
+        began.elapsed() >= warm_up && lesson.is_on_one_path()
     })
     .await;
     match runs {
@@ -108,34 +121,6 @@ pub async fn prepare(testbed: &Testbed, rng: &mut impl Rng, fault: Fault) -> Out
             from.area.region, to.area.region
         ))),
     }
-}
-
-/// All pairs (publisher, viewer) of sites on whose path the fault can happen.
-fn pairs(testbed: &Testbed, rng: &mut impl Rng, fault: Fault) -> Outcome<Vec<(usize, usize)>> {
-    let mut pairs = Vec::new();
-    for (from, origin) in testbed.sites.iter().enumerate() {
-        let origin = NodeId::new(&bench_edge(&origin.area.region)).map_err(Failure::failed)?;
-        for (to, viewer) in testbed
-            .sites
-            .iter()
-            .enumerate()
-            .filter(|(to, _)| *to != from)
-        {
-            let node = viewer.node()?;
-            let paths = node.paths(&origin);
-            // `Handle::paths` lists the viewer's relay first.
-            let path = paths.first().map(|path| path.iter().rev().cloned());
-            let path: Vec<NodeId> = path
-                .into_iter()
-                .flatten()
-                .chain([node.id().clone()])
-                .collect();
-            if location(testbed, &path, rng, fault).is_some() {
-                pairs.push((from, to));
-            }
-        }
-    }
-    Ok(pairs)
 }
 
 /// A random place on the path for the fault, if there is one. Degraded links need a healthy detour that is
@@ -158,7 +143,7 @@ fn location(
 /// again and the fault is repaired. The peer system is started on the lesson's path.
 pub async fn inject(
     ready: Lesson,
-    testbed: &mut Testbed,
+    testbed: &Testbed,
     rng: &mut impl Rng,
     fault: Fault,
     #[cfg(feature = "peers")] peer_system: Option<&str>,
@@ -193,7 +178,7 @@ pub async fn inject(
             )
             .await;
             // The next trial needs a healthy testbed, whatever the result.
-            location.repair(testbed)?;
+            testbed.repair(&location.effect(testbed)?.0).await?;
             return injected;
         }
         lesson = prepare(testbed, rng, fault).await?;
@@ -205,7 +190,7 @@ pub async fn inject(
 
 async fn inject_and_recover(
     lesson: Lesson,
-    testbed: &mut Testbed,
+    testbed: &Testbed,
     location: &FaultLocation,
     min_duration: Duration,
     #[cfg(feature = "peers")] mut peer_system: Option<PeerSystem>,
@@ -214,7 +199,8 @@ async fn inject_and_recover(
     let at = Instant::now();
     #[cfg(feature = "peers")]
     let wall = std::time::SystemTime::now();
-    let description = location.inject(testbed)?;
+    let (effect, description) = location.effect(testbed)?;
+    testbed.inject(&effect).await?;
     #[cfg(feature = "peers")]
     if let Some(peer_system) = &mut peer_system {
         location.inject_into_peer(testbed, peer_system)?;
@@ -328,10 +314,7 @@ impl InjectedFault {
     /// Waits until all relays are connected and late frames have arrived.
     pub async fn finish(mut self, testbed: &Testbed) -> Outcome<TrialResult> {
         testbed.wait_repaired().await?;
-        until(RECOVERY_TIMEOUT, || {
-            self.recovered_at.elapsed() >= REORDER_WAIT
-        })
-        .await;
+        tokio::time::sleep_until((self.recovered_at + REORDER_WAIT).into()).await;
         self.measure();
         let TrialResult {
             gap,
@@ -405,13 +388,6 @@ async fn detections(testbed: &Testbed, node: &NodeId) -> Option<(f64, f64)> {
     site.histogram("longspan_failover_detect_seconds").await
 }
 
-pub async fn until(bound: Duration, mut holds: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + bound;
-    while !holds() {
-        if Instant::now() > deadline {
-            return false;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    true
+async fn until(bound: Duration, holds: impl Fn() -> bool) -> bool {
+    wait::until(bound, POLL_INTERVAL, async || holds()).await
 }

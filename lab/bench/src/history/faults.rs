@@ -1,4 +1,4 @@
-//! Injects faults into the backbone, and repairs them.
+//! Chooses the faults of a run, and injects them.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use longspan_proto::ids::NodeId;
 use rand::{Rng, RngExt, seq::IteratorRandom};
 
 use crate::{
-    room_log::backbone::generation,
-    testbed::{Site, Testbed},
+    loopback::generation,
+    testbed::{self, Testbed},
 };
 
 /// Range of the length of a fault.
@@ -83,7 +83,8 @@ pub struct Fault {
     pub kind: Kind,
     pub duration: Duration,
     /// A node, a region, or the regions at both ends of a link.
-    targets: Vec<String>,
+    pub target: String,
+    pub effect: testbed::Fault,
 }
 
 /// The relays of the room's placement group, the leader first, according to themselves.
@@ -106,7 +107,7 @@ pub async fn room_relays(testbed: &Testbed) -> Vec<NodeId> {
 
 impl Fault {
     /// Chooses a random target and injects the fault.
-    pub async fn inject(kind: Kind, testbed: &mut Testbed, rng: &mut impl Rng) -> Outcome<Fault> {
+    pub async fn inject(kind: Kind, testbed: &Testbed, rng: &mut impl Rng) -> Outcome<Fault> {
         let room_relays = room_relays(testbed).await;
         let [leader, followers @ ..] = &room_relays[..] else {
             return Err(Failure::failed("no relay reports hosting the room's log"));
@@ -114,110 +115,39 @@ impl Fault {
         let duration = Duration::from_millis(rng.random_range(DURATION_MS.0..DURATION_MS.1));
         let follower = followers.iter().choose(rng);
         let follower = follower.ok_or_else(|| Failure::failed("the group has only one member"))?;
-        let region = |node: &NodeId| {
-            let site = testbed.site_of(node);
-            site.map(|site| site.area.region.to_string())
-                .ok_or_else(|| Failure::failed(format!("node {node} not found")))
-        };
-        let targets = match kind {
-            Kind::KillLeader | Kind::StopLeader => vec![leader.to_string()],
-            Kind::KillFollower | Kind::StopFollower => vec![follower.to_string()],
+        let node = match kind {
+            Kind::KillFollower | Kind::StopFollower | Kind::IsolateFollower => follower,
             Kind::KillEdge | Kind::StopEdge => {
                 let edges = testbed.sites.iter().map(|site| &site.area.edge.id);
-                let edge = edges.choose(rng).map(NodeId::to_string);
-                edge.into_iter().collect()
+                edges.choose(rng).expect("the leader has a site")
             }
-            Kind::IsolateLeader => vec![region(leader)?],
-            Kind::IsolateFollower => vec![region(follower)?],
-            Kind::Cut | Kind::CutOneWay => vec![region(leader)?, region(follower)?],
+            _ => leader,
+        };
+        let region = testbed.region_of(node)?;
+        let (target, effect) = match kind {
+            Kind::KillLeader | Kind::KillFollower | Kind::KillEdge => {
+                (node.to_string(), testbed::Fault::Kill(node.clone()))
+            }
+            Kind::StopLeader | Kind::StopFollower | Kind::StopEdge => {
+                (node.to_string(), testbed::Fault::Freeze(node.clone()))
+            }
+            Kind::IsolateLeader | Kind::IsolateFollower => {
+                (region.to_string(), testbed.isolation(region))
+            }
+            Kind::Cut | Kind::CutOneWay => {
+                let to = testbed.region_of(follower)?;
+                let mut cut = Change::cut(region, to);
+                cut.one_way = kind == Kind::CutOneWay;
+                (format!("{region} → {to}"), testbed::Fault::Links(vec![cut]))
+            }
         };
         let fault = Fault {
             kind,
             duration,
-            targets,
+            target,
+            effect,
         };
-        fault.start(testbed)?;
-        Ok(fault)
-    }
-
-    pub fn target_names(&self) -> String {
-        self.targets.join(" → ")
-    }
-
-    fn start(&self, testbed: &mut Testbed) -> Outcome {
-        match self.kind {
-            Kind::KillLeader | Kind::KillFollower => self.site_mut(testbed)?.kill_relay(),
-            Kind::KillEdge => self.site_mut(testbed)?.kill_edge(),
-            Kind::StopLeader | Kind::StopFollower => {
-                let stopped = self.site(testbed)?.relay()?.freeze();
-                stopped.map_err(Failure::failed)?;
-            }
-            Kind::StopEdge => {
-                let stopped = self.site(testbed)?.edge()?.freeze();
-                stopped.map_err(Failure::failed)?;
-            }
-            _ => {
-                for (from, to) in self.links(testbed) {
-                    testbed.change(&self.with_direction(Change::cut(&from, &to)))?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Ends the fault.
-    pub fn repair(&self, testbed: &mut Testbed) -> Outcome {
-        match self.kind {
-            Kind::KillLeader | Kind::KillFollower => testbed.start_relay(&self.targets[0])?,
-            Kind::KillEdge => testbed.start_edge(&self.targets[0])?,
-            Kind::StopLeader | Kind::StopFollower => {
-                let continued = self.site(testbed)?.relay()?.thaw();
-                continued.map_err(Failure::failed)?;
-            }
-            Kind::StopEdge => {
-                let continued = self.site(testbed)?.edge()?.thaw();
-                continued.map_err(Failure::failed)?;
-            }
-            _ => {
-                for (from, to) in self.links(testbed) {
-                    testbed.change(&self.with_direction(Change::restore(&from, &to)))?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn with_direction(&self, change: Change) -> Change {
-        match self.kind {
-            Kind::CutOneWay => change.one_way(),
-            _ => change,
-        }
-    }
-
-    /// The affected links, as hosts. Those are named after their regions.
-    fn links(&self, testbed: &Testbed) -> Vec<(String, String)> {
-        match &self.targets[..] {
-            [from, to] => vec![(from.clone(), to.clone())],
-            [alone] => {
-                let all = testbed
-                    .sites
-                    .iter()
-                    .map(|site| site.area.region.to_string());
-                let others = all.filter(|other| other != alone);
-                others.map(|other| (alone.clone(), other)).collect()
-            }
-            _ => Vec::new(),
-        }
-    }
-
-    fn site<'a>(&self, testbed: &'a Testbed) -> Outcome<&'a Site> {
-        let site = testbed.site_of(&self.targets[0]);
-        site.ok_or_else(|| Failure::failed(format!("node {} not found", self.targets[0])))
-    }
-
-    fn site_mut<'a>(&self, testbed: &'a mut Testbed) -> Outcome<&'a mut Site> {
-        let site = testbed.site_mut(&self.targets[0]);
-        site.ok_or_else(|| Failure::failed(format!("node {} not found", self.targets[0])))
+        testbed.inject(&fault.effect).await.map(|()| fault)
     }
 }
 

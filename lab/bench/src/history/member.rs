@@ -16,16 +16,13 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
 use tokio::{
-    net::TcpStream,
     sync::watch,
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
-use tokio_tungstenite::{
-    MaybeTlsStream, WebSocketStream, connect_async,
-    tungstenite::{Message, client::IntoClientRequest},
-};
+use tokio_tungstenite::tungstenite::Message;
 
 use super::session::{Action, MemberSession};
+use crate::member_socket::{Socket, connect};
 
 /// Time limit for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,8 +40,6 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 const RECONNECTS_PER_RESET: u32 = 12;
 /// A member reconnects after one of this many answers that the room is unavailable.
 const REFUSALS_PER_RECONNECT: u32 = 2;
-
-type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
 /// The phases of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
@@ -138,7 +133,7 @@ pub async fn run(
     member.report_progress(false);
     while *phase.borrow() < Phase::End {
         let connected = timeout(CONNECT_TIMEOUT, connect(&member.shared.edges[member.edge])).await;
-        if let Ok(Some(socket)) = connected {
+        if let Ok(Ok(socket)) = connected {
             // Whatever the reason for the end, it tries the next edge.
             let _ = member.use_connection(socket, &mut phase).await;
         }
@@ -309,14 +304,4 @@ async fn ended(phase: &mut watch::Receiver<Phase>) {
 async fn send(socket: &mut Socket, text: String) -> Result<(), Disconnected> {
     let sent = timeout(SILENCE_TIMEOUT, socket.send(Message::text(text))).await;
     sent.map_err(|_| Disconnected)?.map_err(|_| Disconnected)
-}
-
-async fn connect(url: &str) -> Option<Socket> {
-    let mut request = url.into_client_request().ok()?;
-    let protocol = "longspan.v1+json".parse().ok()?;
-    request
-        .headers_mut()
-        .insert("sec-websocket-protocol", protocol);
-    let (socket, _) = connect_async(request).await.ok()?;
-    Some(socket)
 }

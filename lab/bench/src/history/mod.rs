@@ -93,7 +93,7 @@ pub fn run(args: &Args) -> Outcome<(Value, Outcome)> {
 async fn run_on_testbed(args: &Args) -> Outcome<(Value, Outcome)> {
     let mut rng = ChaCha8Rng::seed_from_u64(args.seed);
     let began = Instant::now();
-    let mut testbed =
+    let testbed =
         Testbed::with_random_regions(args.regions, &args.profile, args.seed, &mut rng).await?;
     eprintln!("testbed ready after {:.1?}", began.elapsed());
     let urls = testbed.sites.iter().map(|site| site.area.edge.http);
@@ -114,7 +114,7 @@ async fn run_on_testbed(args: &Args) -> Outcome<(Value, Outcome)> {
     for id in 0..args.members {
         let at = id as usize % testbed.sites.len();
         let member = member::run(shared.clone(), id, at, rng.random(), phases.clone());
-        members.push(testbed.sites[at].spawn(member));
+        members.push(testbed.sites[at].runtime.handle().spawn(member));
     }
     let everybody = args.members as usize;
     let joined = async || match shared.joined() {
@@ -124,7 +124,7 @@ async fn run_on_testbed(args: &Args) -> Outcome<(Value, Outcome)> {
     testbed
         .until(JOIN_TIMEOUT, "all members have joined", joined)
         .await?;
-    let faults = inject_faults(args, &mut testbed, &shared, &mut rng).await?;
+    let faults = inject_faults(args, &testbed, &shared, &mut rng).await?;
     phase.send_replace(Phase::Quiet);
     testbed.wait_repaired().await?;
     let settled = async || match shared.is_settled() {
@@ -170,9 +170,7 @@ async fn run_on_testbed(args: &Args) -> Outcome<(Value, Outcome)> {
         "seconds": report::round(began.elapsed().as_secs_f64(), 1),
         "lab_faulty": testbed.lab_errors()?,
     });
-    if let (Value::Object(figures), Value::Object(setting)) = (&mut figures, setting) {
-        figures.extend(setting);
-    }
+    figures = report::merge(figures, setting);
     let passed = match (verdict.broken.first(), settled) {
         (None, Ok(())) => Ok(()),
         (Some(broken), _) => Err(Failure::failed(format!(
@@ -193,7 +191,7 @@ struct InjectedFault {
 /// Injects one fault after another for `--minutes`. In the end all are repaired.
 async fn inject_faults(
     args: &Args,
-    testbed: &mut Testbed,
+    testbed: &Testbed,
     shared: &Shared,
     rng: &mut ChaCha8Rng,
 ) -> Outcome<Vec<InjectedFault>> {
@@ -205,13 +203,13 @@ async fn inject_faults(
         let elapsed = began.elapsed();
         if !stopped && elapsed >= time / 4 {
             stopped = true;
-            if testbed.set_store_running(false)? {
+            if testbed.set_store_running(false).await? {
                 eprintln!("etcd stopped");
             }
         }
         if stopped && !started && elapsed >= time * 3 / 4 {
             started = true;
-            if testbed.set_store_running(true)? {
+            if testbed.set_store_running(true).await? {
                 eprintln!("etcd restarted");
             }
         }
@@ -233,7 +231,7 @@ async fn inject_faults(
         eprintln!(
             "{at:?} {} {} for {:.1?}",
             fault.kind.name(),
-            fault.target_names(),
+            fault.target,
             fault.duration
         );
         faults.push(InjectedFault {
@@ -241,7 +239,7 @@ async fn inject_faults(
             at: shared.now(),
         });
         tokio::time::sleep(fault.duration).await;
-        fault.repair(testbed)?;
+        testbed.repair(&fault.effect).await?;
     }
 }
 
@@ -300,7 +298,7 @@ fn acked_messages(events: &[Event]) -> Vec<(Time, Time)> {
 fn acks(events: &[Event]) -> Distribution {
     let mut took = Distribution::new();
     for (published_at, acked) in acked_messages(events) {
-        took.record_us(acked.saturating_since(published_at).as_micros() as u64);
+        took.record(acked.saturating_since(published_at));
     }
     took
 }

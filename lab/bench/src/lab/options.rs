@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
-use longspan_command::{Failure, Outcome, failure::hint, local::network, text_file};
+use longspan_command::{
+    Failure, Outcome,
+    local::{network, plan},
+    text_file,
+};
 use longspan_lab::{
     matrix::{Matrix, Split},
     tun::{self, Spec},
     world::{Player, Schedule, World},
 };
-use longspan_proto::{
-    ids::{NodeId, Region},
-    time::Time,
-};
+use longspan_proto::{ids::NodeId, time::Time};
 
 /// The emulated world of a lab
 #[derive(Debug, Clone, clap::Args)]
@@ -134,15 +135,7 @@ fn specs<'a>(
             Some((region, zone)) => (region, Some(zone)),
             None => (place.trim(), None),
         };
-        let Some(region) = matrix.region(region) else {
-            let known = || matrix.places().keys().map(Region::as_str);
-            let all: Vec<&str> = known().collect();
-            return Err(Failure::usage(format!(
-                "region {region:?} is not in the matrix{}; available regions: {}",
-                hint(region, known()),
-                all.join(", ")
-            )));
-        };
+        let region = plan::region(region, matrix)?;
         Ok(Spec {
             name: name.trim().parse().map_err(Failure::usage)?,
             region: region.clone(),

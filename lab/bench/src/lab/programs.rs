@@ -1,16 +1,13 @@
 //! Named programs on the hosts of a lab.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    os::unix::process::ExitStatusExt,
-    path::PathBuf,
-    process::{Command, ExitStatus},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, path::PathBuf, process::Command, sync::Arc, time::Duration};
 
-use longspan_command::{Failure, Outcome, failure::hint, lab::Program, local::control::Action};
+use longspan_command::{
+    Failure, Outcome,
+    failure::hint,
+    lab::Program,
+    local::{child::describe, control::Action},
+};
 use longspan_lab::tun::{Lab, Process};
 use longspan_proto::ids::NodeId;
 use parking_lot::{Mutex, MutexGuard};
@@ -194,13 +191,5 @@ impl Programs {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Running>> {
         self.running.lock()
-    }
-}
-
-fn describe(status: ExitStatus) -> String {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => format!("exit code {code}"),
-        (None, Some(signal)) => format!("signal {signal}"),
-        _ => status.to_string(),
     }
 }

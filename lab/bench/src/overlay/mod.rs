@@ -77,9 +77,6 @@ pub fn run(args: &Args) -> Outcome<Value> {
 
 /// As a table: the distributions side by side, then the other figures without the list of all pairs.
 pub fn print(report: &Value, format: Format) -> Outcome {
-    if format == Format::Json {
-        return output::json(report);
-    }
     let rows = [
         ("p50", "median, ms"),
         ("p90", "90th percentile, ms"),
@@ -97,13 +94,7 @@ pub fn print(report: &Value, format: Format) -> Outcome {
         ("OVERLAY", "/overlay"),
         ("OPTIMUM", "/optimum"),
     ];
-    output::list(format, &rows, &columns)?;
-    output::print("\n")?;
-    let mut rest = report.clone();
-    if let Value::Object(rest) = &mut rest {
-        rest.retain(|key, _| key != "delay_ms" && key != "all");
-    }
-    output::object(format, &rest)
+    report::print_with_table(report, format, &rows, &columns, &["delay_ms", "all"])
 }
 
 async fn run_on_testbed(args: &Args) -> Outcome<Value> {
@@ -172,9 +163,7 @@ async fn run_on_testbed(args: &Args) -> Outcome<Value> {
         "store": testbed.store(),
         "lab_faulty": testbed.lab_errors()?,
     });
-    if let (Value::Object(figures), Value::Object(setting)) = (&mut figures, setting) {
-        figures.extend(setting);
-    }
+    figures = report::merge(figures, setting);
     Ok(report::report(args.seed, figures))
 }
 
@@ -303,6 +292,5 @@ fn write_chart(
         },
     ];
     let text = plot::svg(&title, &curves, ms(MAX_CONVERSATION));
-    std::fs::write(file, text)
-        .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))
+    crate::svg::write(file, &text)
 }

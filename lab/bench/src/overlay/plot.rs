@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use crate::svg::{AXIS, CENTRED, GRID, Svg};
+
 /// One curve.
 #[derive(Debug, Clone)]
 pub struct Curve {
@@ -38,81 +40,36 @@ pub fn svg(title: &str, curves: &[Curve], mark_ms: f64) -> String {
     let scale = Scale {
         max_ms: (most / 50.0).ceil() * 50.0,
     };
-    let mut out = format!(
-        r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" width="{WIDTH}" height="{HEIGHT}" role="img" font-family="system-ui, 'DejaVu Sans', sans-serif" font-size="12" fill="#24292f">
-<title>{title}</title>
-<rect width="{WIDTH}" height="{HEIGHT}" rx="6" fill="#ffffff"/>
-<text x="{LEFT}" y="26" font-size="15" font-weight="600">{title}</text>
-"##
-    );
-    axes(&mut out, &scale, tick);
-    mark(&mut out, &scale, mark_ms);
+    let mut svg = Svg::new(title, WIDTH, HEIGHT);
+    axes(&mut svg, &scale, tick);
+    let (x, label) = (scale.x(mark_ms), format!("{mark_ms} ms"));
+    let dotted = r##"stroke="#8c959f" stroke-dasharray="2 3""##;
+    svg.path(&format!("M{x:.1} {TOP}V{BOTTOM}"), dotted);
+    svg.text(x + 5.0, BOTTOM - 8.0, r##"fill="#57606a""##, label);
     for curve in curves {
-        line(&mut out, &scale, curve);
+        line(&mut svg, &scale, curve);
     }
-    legend(&mut out, curves);
-    out.push_str("</svg>\n");
-    out
+    legend(&mut svg, curves);
+    svg.finish()
 }
 
-fn axes(out: &mut String, scale: &Scale, tick: f64) {
+fn axes(svg: &mut Svg, scale: &Scale, tick: f64) {
     for percent in [0.0, 25.0, 50.0, 75.0, 100.0] {
         let y = scale.y(percent / 100.0);
-        let colour = if percent == 0.0 { "#57606a" } else { "#d8dee4" };
-        put(
-            out,
-            &format!(r#"<path d="M{LEFT} {y:.1}H{RIGHT}" stroke="{colour}"/>"#),
-        );
-        let (x, y) = (LEFT - 8.0, y + 4.0);
-        put(
-            out,
-            &format!(r#"<text x="{x}" y="{y:.1}" text-anchor="end">{percent} %</text>"#),
-        );
+        let style = if percent == 0.0 { AXIS } else { GRID };
+        svg.level((LEFT, RIGHT), y, style, format!("{percent} %"));
     }
-    let mut at = 0.0;
-    while at <= scale.max_ms {
-        let x = scale.x(at);
-        let end = BOTTOM + 5.0;
-        put(
-            out,
-            &format!(r##"<path d="M{x:.1} {BOTTOM}V{end}" stroke="#57606a"/>"##),
-        );
-        let y = BOTTOM + 20.0;
-        put(
-            out,
-            &format!(r#"<text x="{x:.1}" y="{y}" text-anchor="middle">{at}</text>"#),
-        );
-        at += tick;
+    for ms in (0..=(scale.max_ms / tick) as u32).map(|n| f64::from(n) * tick) {
+        svg.path(&format!("M{:.1} {BOTTOM}v5", scale.x(ms)), AXIS);
+        svg.text(scale.x(ms), BOTTOM + 20.0, CENTRED, ms);
     }
-    let (x, y) = ((LEFT + RIGHT) / 2.0, HEIGHT - 12.0);
-    put(
-        out,
-        &format!(r#"<text x="{x}" y="{y}" text-anchor="middle">one-way delay, ms</text>"#),
-    );
-    let y = (TOP + BOTTOM) / 2.0;
-    put(
-        out,
-        &format!(
-            r#"<text transform="translate(16 {y}) rotate(-90)" text-anchor="middle">share of pairs</text>"#
-        ),
-    );
-}
-
-fn mark(out: &mut String, scale: &Scale, ms: f64) {
-    let x = scale.x(ms);
-    put(
-        out,
-        &format!(r##"<path d="M{x:.1} {TOP}V{BOTTOM}" stroke="#8c959f" stroke-dasharray="2 3"/>"##),
-    );
-    let (x, y) = (x + 5.0, BOTTOM - 8.0);
-    put(
-        out,
-        &format!(r##"<text x="{x:.1}" y="{y}" fill="#57606a">{ms} ms</text>"##),
-    );
+    let middle = (LEFT + RIGHT) / 2.0;
+    svg.text(middle, HEIGHT - 12.0, CENTRED, "one-way delay, ms");
+    svg.vertical_label((TOP + BOTTOM) / 2.0, "share of pairs");
 }
 
 /// A step up at each value, then horizontal.
-fn line(out: &mut String, scale: &Scale, curve: &Curve) {
+fn line(svg: &mut Svg, scale: &Scale, curve: &Curve) {
     let mut values = curve.values.clone();
     values.sort_by(f64::total_cmp);
     let count = values.len() as f64;
@@ -122,28 +79,16 @@ fn line(out: &mut String, scale: &Scale, curve: &Curve) {
         let _ = write!(path, "H{:.1}V{:.1}", scale.x(*value), scale.y(share));
     }
     let _ = write!(path, "H{RIGHT}");
-    put(out, &format!(r#"<path d="{path}" {}/>"#, curve.stroke()));
+    svg.path(&path, &curve.stroke());
 }
 
-fn legend(out: &mut String, curves: &[Curve]) {
+fn legend(svg: &mut Svg, curves: &[Curve]) {
     let (from, to) = (RIGHT - 108.0, RIGHT - 76.0);
     for (index, curve) in curves.iter().enumerate() {
         let y = BOTTOM - 84.0 + 20.0 * index as f64;
-        put(
-            out,
-            &format!(r#"<path d="M{from} {y}H{to}" {}/>"#, curve.stroke()),
-        );
-        let (x, y) = (to + 8.0, y + 4.0);
-        put(
-            out,
-            &format!(r#"<text x="{x}" y="{y}">{}</text>"#, curve.name),
-        );
+        svg.path(&format!("M{from} {y}H{to}"), &curve.stroke());
+        svg.text(to + 8.0, y + 4.0, "", curve.name);
     }
-}
-
-fn put(out: &mut String, element: &str) {
-    out.push_str(element);
-    out.push('\n');
 }
 
 impl Scale {
@@ -163,7 +108,7 @@ impl Curve {
             dashes => format!(r#" stroke-dasharray="{dashes}""#),
         };
         let (colour, width) = (self.colour, self.width);
-        format!(r#"fill="none" stroke="{colour}" stroke-width="{width}"{dashes}"#)
+        format!(r#"stroke="{colour}" stroke-width="{width}"{dashes}"#)
     }
 }
 

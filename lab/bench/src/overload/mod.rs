@@ -17,15 +17,11 @@ use tokio::{
 use self::cpu_limit::CpuLimit;
 use crate::{
     audience::Audience,
+    loopback::{Config, Loopback},
     report,
-    room_log::{
-        backbone::{Layout, LocalBackbone, Options},
-        members::Members,
-    },
+    room_log::members::Members,
     rtmp_publisher::Publisher,
-    usage::Usage,
-    viewer_fanout::Protocol,
-    viewers::Server,
+    viewers::{Protocol, Server},
 };
 
 /// Goodput counts the frames that arrive within this time.
@@ -37,6 +33,7 @@ const STEP_SETTLE: Duration = Duration::from_millis(1_500);
 const STEP_SECONDS: u64 = 2;
 /// The search ends when less than this share of the load arrives on time.
 const MIN_ON_TIME: f64 = 0.8;
+const UNPROTECTED: [(&str, &str); 1] = [("overload.cpu_percent", "0")];
 const CHAT_MEMBERS: u32 = 6;
 const CHAT_PER_S: u32 = 10;
 const CHAT_BYTES: usize = 100;
@@ -77,13 +74,13 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         )));
     }
     open_files::raise();
-    let (peak, unprotected) = Trial::run(args, "[overload]\ncpu_percent = 0\n", async |trial| {
+    let (peak, unprotected) = Trial::run(args, &UNPROTECTED, async |trial| {
         let peak = trial.find_peak().await?;
         let overloaded = trial.overload(&peak).await?;
         Ok((peak, overloaded))
     })
     .await?;
-    let protected = Trial::run(args, "", async |trial| trial.overload(&peak).await).await?;
+    let protected = Trial::run(args, &[], async |trial| trial.overload(&peak).await).await?;
     Ok(report::report(
         0,
         json!({ "peak": peak.figures, "unprotected": unprotected, "protected": protected }),
@@ -101,9 +98,9 @@ struct Measurement {
 /// A backbone with its load.
 struct Trial<'a> {
     args: &'a Args,
-    backbone: &'a LocalBackbone,
+    backbone: &'a Loopback,
     /// The confined node.
-    pid: u32,
+    node: &'static str,
     cores: f64,
     chat: Members,
     publishers: JoinSet<Outcome>,
@@ -111,19 +108,19 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    /// Runs `work` on a new backbone, whose nodes have `config` (TOML) added to their configuration.
+    /// Runs `work` on a new backbone, whose nodes have `settings` in their configuration.
     async fn run<T>(
         args: &Args,
-        config: &str,
+        settings: &[(&str, &str)],
         work: impl AsyncFnOnce(&mut Trial<'_>) -> Outcome<T>,
     ) -> Outcome<T> {
-        let layout = Layout {
+        let config = Config {
             relays: 1,
-            config,
-            ..Layout::default()
+            edges: 2,
+            settings,
+            ..Config::default()
         };
-        let dir = std::env::temp_dir();
-        let backbone = LocalBackbone::start_in(&layout, 2, &dir, &Options::default()).await?;
+        let backbone = Loopback::start(config).await?;
         let joining = (CHAT_MEMBERS, 100.0);
         let chat = Members::join(
             &backbone.edges[1..],
@@ -133,15 +130,15 @@ impl Trial<'_> {
             rand::random,
         );
         let (chat, _) = chat.await?;
-        let pid = backbone.pid(match args.node {
+        let node = match args.node {
             Node::Edge => "edge-2",
             Node::Relay => "relay-1",
-        })?;
-        let limit = CpuLimit::apply(pid, args.cores)?;
+        };
+        let limit = CpuLimit::apply(backbone.nodes.find(node)?.pid, args.cores)?;
         let mut trial = Trial {
             args,
             backbone: &backbone,
-            pid,
+            node,
             cores: limit.cores,
             chat,
             publishers: JoinSet::new(),
@@ -150,7 +147,7 @@ impl Trial<'_> {
         let outcome = work(&mut trial).await;
         drop((trial, limit));
         // A node that is too far behind to stop in time is killed, and the figures stay valid.
-        let _ = backbone.end().await;
+        let _ = backbone.nodes.stop().await;
         outcome
     }
 
@@ -219,8 +216,7 @@ impl Trial<'_> {
     }
 
     async fn measure(&mut self, seconds: u64) -> Outcome<Measurement> {
-        let usage =
-            || Usage::of(self.pid).ok_or_else(|| Failure::failed("the node exited during the run"));
+        let usage = || self.backbone.node_usage(self.node);
         let media = async {
             let (before, began) = (usage()?, Instant::now());
             self.audience.take();

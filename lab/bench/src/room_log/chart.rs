@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use crate::svg::{AXIS, CENTRED, GRID, Svg};
+
 /// One figure.
 #[derive(Debug, Clone)]
 pub struct Figure {
@@ -23,76 +25,36 @@ const TITLE: f64 = 30.0;
 
 /// One panel for each figure, side by side. All scales begin at zero.
 pub fn svg(title: &str, figures: &[Figure]) -> String {
-    let (width, height) = (WIDTH * figures.len() as f64, HEIGHT + TITLE);
-    let mut out = format!(
-        r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" height="{height}" role="img" font-family="system-ui, 'DejaVu Sans', sans-serif" font-size="11" fill="#24292f">
-<title>{title}</title>
-<rect width="{width}" height="{height}" rx="6" fill="#ffffff"/>
-<text x="14" y="24" font-size="15" font-weight="600">{title}</text>
-"##
-    );
+    let mut svg = Svg::new(title, WIDTH * figures.len() as f64, HEIGHT + TITLE);
     for (at, figure) in figures.iter().enumerate() {
         let x = WIDTH * at as f64;
-        let _ = writeln!(out, r#"<g transform="translate({x} {TITLE})">"#);
-        panel(&mut out, figure);
-        out.push_str("</g>\n");
+        svg.element(&format!(r#"<g transform="translate({x} {TITLE})">"#));
+        panel(&mut svg, figure);
+        svg.element("</g>");
     }
-    out.push_str("</svg>\n");
-    out
+    svg.finish()
 }
 
-fn panel(out: &mut String, figure: &Figure) {
+fn panel(svg: &mut Svg, figure: &Figure) {
     let most = |of: fn(&(f64, f64)) -> f64| figure.points.iter().map(of).fold(0.0, f64::max);
     let (members, top) = (most(|point| point.0), rounded_up(most(|point| point.1)));
     let x = |value: f64| LEFT + (RIGHT - LEFT) * value / members.max(1.0);
     let y = |value: f64| BOTTOM - (BOTTOM - TOP) * value / top;
-    let name = figure.name;
-    let _ = writeln!(
-        out,
-        r#"<text x="{LEFT}" y="26" font-weight="600">{name}</text>"#
-    );
-    for share in [0.0, 0.5, 1.0] {
-        let (value, at) = (top * share, y(top * share));
-        let colour = if share == 0.0 { "#57606a" } else { "#d8dee4" };
-        let _ = writeln!(
-            out,
-            r#"<path d="M{LEFT} {at:.1}H{RIGHT}" stroke="{colour}"/>"#
-        );
-        let (right, below) = (LEFT - 6.0, at + 4.0);
-        let _ = writeln!(
-            out,
-            r#"<text x="{right}" y="{below:.1}" text-anchor="end">{value}</text>"#
-        );
+    svg.text(LEFT, 26.0, r#"font-weight="600""#, figure.name);
+    for (value, style) in [(0.0, AXIS), (top / 2.0, GRID), (top, GRID)] {
+        svg.level((LEFT, RIGHT), y(value), style, value);
     }
     let mut path = String::new();
     for (at, (members, value)) in figure.points.iter().enumerate() {
         let (x, y) = (x(*members), y(*value));
         let word = if at == 0 { 'M' } else { 'L' };
         let _ = write!(path, "{word}{x:.1} {y:.1}");
-        let _ = writeln!(
-            out,
-            r##"<circle cx="{x:.1}" cy="{y:.1}" r="3" fill="#0969da"/>"##
-        );
-        let above = y - 8.0;
-        let _ = writeln!(
-            out,
-            r#"<text x="{x:.1}" y="{above:.1}" text-anchor="middle">{value}</text>"#
-        );
-        let below = BOTTOM + 16.0;
-        let _ = writeln!(
-            out,
-            r#"<text x="{x:.1}" y="{below}" text-anchor="middle">{members}</text>"#
-        );
+        svg.circle(x, y, r##"r="3" fill="#0969da""##);
+        svg.text(x, y - 8.0, CENTRED, value);
+        svg.text(x, BOTTOM + 16.0, CENTRED, members);
     }
-    let _ = writeln!(
-        out,
-        r##"<path d="{path}" fill="none" stroke="#0969da" stroke-width="2"/>"##
-    );
-    let (middle, bottom) = ((LEFT + RIGHT) / 2.0, HEIGHT - 8.0);
-    let _ = writeln!(
-        out,
-        r#"<text x="{middle}" y="{bottom}" text-anchor="middle">members</text>"#
-    );
+    svg.path(&path, r##"stroke="#0969da" stroke-width="2""##);
+    svg.text((LEFT + RIGHT) / 2.0, HEIGHT - 8.0, CENTRED, "members");
 }
 
 /// The next value of the form 1, 2 or 5 times a power of ten.

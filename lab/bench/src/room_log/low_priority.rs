@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use longspan_command::{Failure, Outcome};
+use longspan_command::Outcome;
 use rustix::process::setpriority_process;
 use tokio::{
-    runtime::{Builder, Runtime},
-    task::JoinSet,
+    runtime::Builder,
     time::{Instant, sleep_until},
 };
+
+use crate::runtime::SideRuntime;
 
 /// The lowest priority (setpriority(2)).
 const LOWEST: i32 = 19;
@@ -24,37 +25,13 @@ pub fn lower_priority() {
 }
 
 /// A runtime with low priority, in which members join.
-pub struct LowPriorityRuntime(Option<Runtime>);
-
-impl LowPriorityRuntime {
-    pub fn start() -> Outcome<LowPriorityRuntime> {
-        let threads = Builder::new_multi_thread()
-            .enable_all()
+pub fn runtime() -> Outcome<SideRuntime> {
+    let mut builder = Builder::new_multi_thread();
+    SideRuntime::start(
+        builder
             .thread_name("members")
-            .on_thread_start(lower_priority)
-            .build();
-        Ok(LowPriorityRuntime(Some(threads.map_err(Failure::failed)?)))
-    }
-
-    /// Starts a task as one of `tasks`.
-    pub fn spawn<T: Send + 'static>(
-        &self,
-        tasks: &mut JoinSet<T>,
-        task: impl Future<Output = T> + Send + 'static,
-    ) {
-        if let Some(threads) = &self.0 {
-            tasks.spawn_on(task, threads.handle());
-        }
-    }
-}
-
-impl Drop for LowPriorityRuntime {
-    fn drop(&mut self) {
-        // Does not wait: blocking is not allowed inside another runtime.
-        if let Some(threads) = self.0.take() {
-            threads.shutdown_background();
-        }
-    }
+            .on_thread_start(lower_priority),
+    )
 }
 
 /// Sleeps until `time`. Blocks the thread for the last milliseconds.

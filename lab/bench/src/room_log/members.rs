@@ -19,10 +19,11 @@ use tokio::{
 use super::{
     connection::{Connection, ConnectionError},
     counters::Counters,
-    low_priority::{self, LowPriorityRuntime},
+    low_priority,
     reader_threads::ReaderThreads,
     receiver::Receiver,
 };
+use crate::wait;
 
 /// Time limit for joining. The first member waits until the room is placed.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -96,21 +97,22 @@ impl Members {
             counters: (0..COUNTERS).map(|_| Mutex::default()).collect(),
         });
         let began = tokio::time::Instant::now();
-        let runtime = LowPriorityRuntime::start()?;
+        let runtime = low_priority::runtime()?;
         let threads = ReaderThreads::start().map_err(Failure::failed)?;
         let mut joining = JoinSet::new();
         for number in 0..count as usize {
             sleep_until(began + Duration::from_secs_f64(number as f64 / per_s)).await;
             let edge = edges[number % edges.len()].clone();
             let joins = join(shared.clone(), threads.clone(), edge, number, session());
-            runtime.spawn(&mut joining, async move {
+            let joins = async move {
                 match timeout(JOIN_TIMEOUT, joins).await {
                     Ok(member) => member.map_err(Failure::failed),
                     Err(_) => Err(Failure::failed(format!(
                         "a member did not join within {JOIN_TIMEOUT:?}"
                     ))),
                 }
-            });
+            };
+            joining.spawn_on(joins, runtime.handle());
         }
         let mut members = Vec::new();
         while let Some(member) = joining.join_next().await {
@@ -209,13 +211,9 @@ impl Members {
     }
 
     async fn until(&self, is: impl Fn((u64, u64)) -> bool) {
-        let waiting = async {
-            while !is(self.progress()) {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
         // What is missing after the time-out shows in the figures.
-        let _ = timeout(DELIVERY_TIMEOUT, waiting).await;
+        let is_done = async || is(self.progress());
+        wait::until(DELIVERY_TIMEOUT, POLL_INTERVAL, is_done).await;
     }
 }
 

@@ -1,6 +1,5 @@
 //! One room with many members on several edges: latency and CPU time of its messages, and how fast members join.
 //!
-//! * `backbone`: the nodes, each a process of its own.
 //! * `members`: joins all members, inside this process, and publishes for them.
 //! * `connection`, `frames`: a minimal WebSocket client.
 //! * `reader_threads`, `receiver`: read the connections and count the messages in `counters`.
@@ -8,7 +7,6 @@
 //! * `low_priority`: threads that leave the cores to the nodes.
 //! * `chart`: figures by room size as SVG.
 
-pub mod backbone;
 #[cfg(feature = "plots")]
 mod chart;
 mod connection;
@@ -28,8 +26,13 @@ use rand_chacha::ChaCha8Rng;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
-use self::{backbone::LocalBackbone, counters::Counters, members::Members};
-use super::{disk, floor, report, usage::Usage};
+use self::{counters::Counters, members::Members};
+use crate::{
+    disk, floor,
+    loopback::{Config, Loopback},
+    report,
+    usage::Usage,
+};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
@@ -109,9 +112,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     if let Some(file) = &args.svg {
         let title = "A room's messages, by its members";
         let text = chart::svg(title, &chart_figures(&sizes));
-        std::fs::write(file, text).map_err(|error| {
-            Failure::failed(format!("cannot write {}: {error}", file.display()))
-        })?;
+        crate::svg::write(file, &text)?;
     }
     let all = match <[Value; 1]>::try_from(sizes) {
         Ok([one]) => one,
@@ -149,7 +150,12 @@ fn chart_figures(sizes: &[Value]) -> Vec<chart::Figure> {
 async fn run_size(args: &Args, members: u32) -> Outcome<Value> {
     let mut rng = ChaCha8Rng::seed_from_u64(args.seed);
     let dir = args.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let backbone = LocalBackbone::start(args.edges as usize, &dir).await?;
+    let config = Config {
+        edges: args.edges as usize,
+        dir: Some(&dir),
+        ..Config::default()
+    };
+    let backbone = Loopback::start(config).await?;
     let filler = args.size.saturating_sub(STAMP_BYTES) as usize;
     let mut session = || rng.random::<u128>();
     let edges = &backbone.edges;
@@ -186,7 +192,8 @@ async fn run_size(args: &Args, members: u32) -> Outcome<Value> {
         kills => kill_leaders(args.rate[0], kills, &backbone, &room).await?,
     };
     drop(room);
-    backbone.end().await?;
+    backbone.nodes.stop().await?;
+    drop(backbone);
     let subscribers = members.min(FLOOR_RUN.0);
     let size = args.size;
     let floor =
@@ -217,9 +224,7 @@ async fn run_size(args: &Args, members: u32) -> Outcome<Value> {
         Ok([one]) => one,
         Err(rates) => json!({ "rates": rates }),
     };
-    if let (Value::Object(all), Value::Object(figures)) = (&mut all, figures) {
-        all.extend(figures);
-    }
+    all = report::merge(all, figures);
     if !kills.is_null() {
         all["leader_kills"] = kills;
     }
@@ -231,7 +236,7 @@ async fn run_size(args: &Args, members: u32) -> Outcome<Value> {
 async fn kill_leaders(
     rate: u32,
     kills: u32,
-    backbone: &LocalBackbone,
+    backbone: &Loopback,
     room: &Members,
 ) -> Outcome<Value> {
     let killing = async {
@@ -239,15 +244,15 @@ async fn kill_leaders(
         let mut killed = Vec::new();
         for _ in 0..kills {
             ticks.tick().await;
-            let Some(leader) = backbone.leader().await else {
+            let Some(leader) = backbone.log_leader().await else {
                 return Err(Failure::failed("the room's log has no leader"));
             };
             // Members also publish for a moment before the first kill.
             tokio::time::sleep(DOWN_TIME).await;
             killed.push(room.now_us());
-            backbone.kill(&leader).await?;
+            backbone.nodes.kill(&leader).await?;
             tokio::time::sleep(DOWN_TIME).await;
-            backbone.restart(&leader).await?;
+            backbone.nodes.restart(&leader).await?;
         }
         Ok(killed)
     };
@@ -287,12 +292,11 @@ struct CpuTime {
 }
 
 impl CpuTime {
-    fn of(backbone: &LocalBackbone) -> Outcome<CpuTime> {
-        let own = Usage::of(std::process::id());
+    fn of(backbone: &Loopback) -> Outcome<CpuTime> {
         Ok(CpuTime {
             edges: backbone.usage(Role::Edge)?.cpu_us,
             relays: backbone.usage(Role::Relay)?.cpu_us,
-            members: own.map_or(0, |own| own.cpu_us),
+            members: Usage::own().cpu_us,
         })
     }
 

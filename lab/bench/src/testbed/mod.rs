@@ -1,11 +1,11 @@
 //! A whole backbone in an emulated network (`longspan_lab::tun`): etcd, a controller, and a relay and an edge for each
 //! region, each a process of its own.
 //!
-//! * `start`: starts and restarts the processes.
+//! * `start`: starts the processes.
 //! * `site`: one region with its relay and its edges.
-//! * `host_runtime`: runs the bench's own tasks in the network of an emulated host.
+//! * `fault`: kills and freezes processes, and breaks links.
 
-mod host_runtime;
+mod fault;
 mod site;
 mod start;
 
@@ -14,14 +14,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use hyper::Method;
 use longspan_command::{
-    Failure, Outcome, http,
-    local::{data_dir::DataDir, plan::Area},
+    Failure, Outcome,
+    local::{backbone::Backbone, plan::Area},
 };
 use longspan_lab::{
     matrix::{Matrix, Split},
-    tun::{Lab, Process},
+    tun::{Host, Lab},
     world::{Change, Everywhere},
 };
 use longspan_proto::ids::{NodeId, Region};
@@ -30,10 +29,8 @@ use rand::{Rng, seq::IteratorRandom};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-pub use self::{
-    host_runtime::HostRuntime,
-    site::{Site, bench_edge},
-};
+pub use self::{fault::Fault, site::Site};
+use crate::wait;
 
 /// The host of etcd and the controller, in the first region.
 const CONTROL: &str = "control";
@@ -46,8 +43,9 @@ const STABLE_FOR: Duration = Duration::from_secs(3);
 /// Measurements begin after this time even if route tables still change.
 const STABLE_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Time limit for a request to the operator API.
-const API_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Indices of two sites: (publisher, viewer).
+pub type Pair = (usize, usize);
 
 /// The delay of a path in the emulated network, without jitter.
 #[derive(Debug, Clone, Copy, Default)]
@@ -63,15 +61,11 @@ pub struct PathDelay {
 pub struct Testbed {
     /// One for each region, in the order of `TestbedConfig::regions`.
     pub sites: Vec<Site>,
-    /// etcd, if it is installed, then the controller.
-    control: Vec<Process>,
-    etcd_url: Option<String>,
-    store: &'static str,
-    api: String,
-    token: String,
+    backbone: Backbone,
+    /// The name of its process, if it is installed.
+    etcd: Option<NodeId>,
     config: TestbedConfig,
     lab: Lab,
-    dir: DataDir,
     _folder: TempDir,
 }
 
@@ -107,7 +101,7 @@ pub enum EdgePlacement {
 }
 
 /// The host of a region's edge with `EdgePlacement::OwnHost`.
-fn edge_host(region: &Region) -> String {
+pub fn edge_host(region: &Region) -> String {
     format!("{region}-edge")
 }
 
@@ -134,26 +128,29 @@ impl Testbed {
 
     /// The kind of the controller's store, as the report names it.
     pub fn store(&self) -> &'static str {
-        self.store
+        self.etcd.as_ref().map_or("embedded", |_| "etcd")
+    }
+
+    /// A host of the emulated network. That of a relay is named after its region.
+    pub fn host(&self, name: &str) -> Outcome<&Host> {
+        self.lab.host(name).map_err(Failure::failed)
     }
 
     /// Kills etcd or starts it again. Returns false if the controller has an embedded store.
-    pub fn set_store_running(&mut self, running: bool) -> Outcome<bool> {
-        let Some(url) = &self.etcd_url else {
-            return Ok(false);
-        };
-        if running {
-            let control = self.lab.host(CONTROL).map_err(Failure::failed)?;
-            self.control[0] = self.start_etcd(control, url)?;
-        } else {
-            self.control[0].kill().map_err(Failure::failed)?;
+    pub async fn set_store_running(&self, running: bool) -> Outcome<bool> {
+        match &self.etcd {
+            Some(etcd) if running => self.backbone.nodes.respawn(etcd).await?,
+            Some(etcd) => self.backbone.nodes.kill(etcd).await?,
+            None => return Ok(false),
         }
         Ok(true)
     }
 
     /// Kills the controller and its store.
-    pub fn stop_control(&mut self) {
-        self.control.clear();
+    pub async fn stop_control(&self) -> Outcome {
+        let Backbone { nodes, plan, .. } = &self.backbone;
+        nodes.kill(&plan.controllers[0].id).await?;
+        self.set_store_running(false).await.map(drop)
     }
 
     /// Waits until every relay is connected to all others and has measured the links.
@@ -179,32 +176,18 @@ impl Testbed {
         .await
     }
 
-    /// Drops all packets to and from an edge's host, or stops doing so.
-    pub fn isolate_edge(&self, site: &Site, isolated: bool) -> Outcome {
-        let host = edge_host(&site.area.region);
-        for region in &self.config.regions {
-            self.change(&match isolated {
-                true => Change::cut(&host, region),
-                false => Change::restore(&host, region),
-            })?;
-        }
-        Ok(())
-    }
-
     /// Waits until all edges are attached to a relay, and the bench's edges have a path to each other.
     async fn wait_attached(&self, bound: Duration) -> Outcome {
         self.until(bound, "all edges are attached", async || {
             for site in &self.sites {
-                if site.edge.is_some() && !site.edge_is_ready().await {
+                if self.config.edges != EdgePlacement::None && !site.edge_is_ready().await {
                     return Err(format!("{} is not ready", site.area.edge.id));
                 }
                 let Ok(node) = site.node() else { continue };
-                let name = bench_edge(&site.area.region);
+                let name = node.id();
                 node.ready().map_err(|why| format!("{name}: {why}"))?;
-                for other in &self.sites {
-                    let origin = NodeId::new(&bench_edge(&other.area.region))
-                        .map_err(|why| why.to_string())?;
-                    if other.area.region != site.area.region && node.paths(&origin).is_empty() {
+                for origin in self.bench_edges().map(Handle::id) {
+                    if origin != name && node.paths(origin).is_empty() {
                         return Err(format!("{name} has no path to {origin}"));
                     }
                 }
@@ -224,24 +207,13 @@ impl Testbed {
         &self,
         bound: Duration,
         what: &str,
-        mut check: impl AsyncFnMut() -> Result<(), String>,
+        check: impl AsyncFnMut() -> Result<(), String>,
     ) -> Outcome {
-        let deadline = Instant::now() + bound;
-        loop {
-            let Err(why) = check().await else {
-                return Ok(());
-            };
-            if Instant::now() > deadline {
-                return Err(Failure::failed(format!(
-                    "timed out after {bound:?} waiting until {what}: {why}"
-                )));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        wait::retry(bound, POLL_INTERVAL, what, check).await
     }
 
     /// Changes a link of the emulated network.
-    pub fn change(&self, change: &Change) -> Outcome {
+    fn change(&self, change: &Change) -> Outcome {
         self.lab.apply(change).map_err(Failure::failed)
     }
 
@@ -264,6 +236,12 @@ impl Testbed {
         self.sites.iter().find(|site| site.has(node))
     }
 
+    /// The region of a relay, an edge or a bench edge.
+    pub fn region_of(&self, node: &str) -> Outcome<&Region> {
+        let region = self.site_of(node).map(|site| &site.area.region);
+        region.ok_or_else(|| Failure::failed(format!("node {node} not found")))
+    }
+
     /// The site of a region.
     #[cfg(feature = "peers")]
     pub fn site_in(&self, region: &Region) -> Outcome<&Site> {
@@ -271,14 +249,9 @@ impl Testbed {
         site.ok_or_else(|| Failure::failed(format!("no site in {region}")))
     }
 
-    /// The site of a relay, an edge or a bench edge.
-    pub fn site_mut(&mut self, node: &str) -> Option<&mut Site> {
-        self.sites.iter_mut().find(|site| site.has(node))
-    }
-
     /// The round-trip time along a path, without jitter.
     pub fn rtt(&self, nodes: &[NodeId]) -> Duration {
-        let region = |node: &NodeId| self.site_of(node).map(|site| &site.area.region);
+        let region = |node: &NodeId| self.region_of(node).ok();
         nodes
             .windows(2)
             .filter_map(|pair| self.config.matrix.rtt(region(&pair[0])?, region(&pair[1])?))
@@ -309,7 +282,7 @@ impl Testbed {
 
     /// The one-way delay of a path, publisher first, without jitter.
     pub fn one_way(&self, nodes: &[NodeId]) -> Duration {
-        let region = |node: &NodeId| self.site_of(node).map(|site| &site.area.region);
+        let region = |node: &NodeId| self.region_of(node).ok();
         let TestbedConfig { matrix, split, .. } = &self.config;
         nodes
             .windows(2)
@@ -329,27 +302,28 @@ impl Testbed {
     /// Calls the operator API for a node: `drain` or `undrain`.
     pub async fn operate(&self, node: &NodeId, action: &str) -> Outcome {
         let body = json!({ "reason": "longspan bench", "owner": "bench" });
-        let path = format!("/nodes/{node}/{action}");
-        self.api_request(Method::POST, &path, Some(body))
-            .await
-            .map(drop)
+        let (api, path) = (self.backbone.api(0), format!("/nodes/{node}/{action}"));
+        let request = async move { api.post(&path, &body).await };
+        self.sites[0].runtime.run(request).await?.map(drop)
+    }
+
+    /// A node according to the controller; null while the controller does not answer.
+    async fn in_controller(&self, node: &NodeId) -> Value {
+        let (api, path) = (self.backbone.api(0), format!("/nodes/{node}"));
+        let request = async move { api.get(&path).await };
+        let answer = self.sites[0].runtime.run(request).await;
+        answer.flatten().unwrap_or_default()
     }
 
     /// A node's state according to the controller; empty while the controller does not answer.
     pub async fn state_in_controller(&self, node: &NodeId) -> String {
-        let path = format!("/nodes/{node}");
-        let answer = self.api_request(Method::GET, &path, None).await;
-        let state = answer
-            .ok()
-            .and_then(|node| Some(node["state"].as_str()?.to_owned()));
-        state.unwrap_or_default()
+        let node = self.in_controller(node).await;
+        node["state"].as_str().unwrap_or_default().to_owned()
     }
 
     /// What still uses a relay, according to the controller and to the relay, for error messages.
     pub async fn remaining_work(&self, node: &NodeId) -> String {
-        let path = format!("/nodes/{node}");
-        let answer = self.api_request(Method::GET, &path, None).await;
-        let node_status = answer.unwrap_or_default();
+        let node_status = self.in_controller(node).await;
         let site = self.site_of(node);
         let debug = match site {
             Some(site) => site.debug().await.unwrap_or_default(),
@@ -383,27 +357,22 @@ impl Testbed {
     }
 
     /// The best path from each bench edge to each other.
-    fn best_paths(&self) -> Vec<Option<Vec<NodeId>>> {
-        let edges = self.sites.iter().filter_map(|site| site.node().ok());
-        let edges: Vec<&Handle> = edges.collect();
-        let all = edges
-            .iter()
-            .flat_map(|from| edges.iter().map(|to| from.paths(to.id())));
-        all.map(|paths| paths.into_iter().next()).collect()
+    fn bench_edges(&self) -> impl Iterator<Item = &Handle> {
+        self.sites.iter().filter_map(|site| site.node().ok())
     }
 
-    async fn api_request(&self, method: Method, path: &str, body: Option<Value>) -> Outcome<Value> {
-        let (url, token) = (format!("{}{path}", self.api), self.token.clone());
-        let request = {
-            let url = url.clone();
-            async move { http::request(method, &url, Some(&token), body.as_ref(), API_TIMEOUT).await }
-        };
-        let answer = self.sites[0].run(request).await??;
-        let text = String::from_utf8_lossy(&answer.body);
-        if !answer.status.is_success() {
-            return Err(Failure::failed(format!("{url}: {}: {text}", answer.status)));
+    /// The best path between the bench edges of each pair of sites, from the publisher's edge to the viewer's.
+    pub fn best_paths(&self) -> Vec<(Pair, Vec<NodeId>)> {
+        let mut paths = Vec::new();
+        for (from, origin) in self.bench_edges().enumerate() {
+            for (to, viewer) in self.bench_edges().enumerate().filter(|(to, _)| *to != from) {
+                // `Handle::paths` lists the viewer's relay first.
+                let best = viewer.paths(origin.id()).into_iter().next();
+                let path = best.into_iter().flatten().rev();
+                paths.push(((from, to), path.chain([viewer.id().clone()]).collect()));
+            }
         }
-        serde_json::from_str(&text).map_err(|why| Failure::failed(format!("{url}: {why}")))
+        paths
     }
 
     /// Packets that the emulated network lost by itself, because the machine was too slow. All zero in a valid run.

@@ -1,41 +1,36 @@
-//! Starts the processes of a testbed, and restarts those that a bench killed.
+//! Starts the processes of a testbed.
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::Path,
-    process::Command,
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, path::Path, time::Duration};
 
 use longspan_command::{
     Failure, Outcome,
     local::{
+        backbone::Backbone,
         data_dir::DataDir,
-        files::{self, BackboneOptions},
-        pki::Authority,
-        plan::{Area, Controller, Edge, Plan, Relay},
+        files,
+        plan::{Area, Layout, Plan},
+        ports::Purpose,
     },
 };
 use longspan_lab::{
     matrix::{Matrix, Split},
-    tun::{self, Host, Lab, Process, Spec},
+    tun::{self, Lab, Spec},
     wan::{Loss, Profile},
     world::{Change, Effect, Everywhere, World},
 };
 use longspan_proto::{ids::NodeId, time::Time, wire::Role};
-use longspan_relay::{
-    node::{Config, Node},
-    tls,
-};
+use longspan_relay::{node::Config, tls};
 use rand::Rng;
-use tokio_util::sync::CancellationToken;
 
 use super::{
     CONTROL, EdgePlacement, Testbed, TestbedConfig, choose_regions, edge_host,
-    host_runtime::HostRuntime,
-    site::{BenchEdge, Site, bench_edge},
+    site::{Site, bench_edge},
     user_host,
+};
+use crate::{
+    embedded_edge::Edge,
+    etcd::{self, Etcd},
+    runtime::SideRuntime,
 };
 
 /// Time limit for the start. Fifteen regions on two cores take ten seconds.
@@ -98,97 +93,29 @@ impl Testbed {
         );
         let lab = Lab::start(world).map_err(Failure::failed)?;
         let folder = tempfile::tempdir().map_err(Failure::failed)?;
-        let dir = DataDir::take(folder.path())?;
-        let plan = plan(&config, &lab)?;
-        let control = lab.host(CONTROL).map_err(Failure::failed)?.clone();
-        let control_ip = lab.address(CONTROL).map_err(Failure::failed)?;
-        let etcd_url = is_installed("etcd").then(|| format!("http://{control_ip}:2379"));
-        let written = files::write(
-            &dir,
-            &BackboneOptions {
-                plan: &plan,
-                nets: &[],
-                matrix,
-                everywhere: None,
-                etcd: etcd_url.as_deref(),
-                open: true,
-                sample: false,
-                // `bench history` checks only messages that members publish.
-                presence: false,
-                transcodes: false,
-                users: IpAddr::V4(control_ip),
-            },
-        )?;
+        let (backbone, etcd) = create_backbone(&config, &lab, folder.path())?;
         let mut testbed = Testbed {
             sites: Vec::new(),
-            control: Vec::new(),
-            etcd_url: etcd_url.clone(),
-            store: if etcd_url.is_some() {
-                "etcd"
-            } else {
-                "embedded"
-            },
-            api: format!("http://{}/api/v1", plan.controller.http),
-            token: written.token.clone(),
+            backbone,
+            etcd,
             config,
             lab,
-            dir,
             _folder: folder,
         };
-        if let Some(url) = &etcd_url {
-            testbed.control.push(testbed.start_etcd(&control, url)?);
-        }
-        let id = &plan.controller.id;
-        testbed
-            .control
-            .push(testbed.start_node(&control, id, "controller", &[])?);
         if let EdgePlacement::OwnHost { access } = testbed.config.edges {
             testbed.delay_users(access)?;
         }
-        for area in &plan.regions {
-            let site = testbed.start_site(area, &plan, &written.authority).await?;
+        // This thread does not reach their admin listeners, so all start at once, and the sites wait for them.
+        for spec in &testbed.backbone.specs {
+            testbed.backbone.nodes.spawn(spec.clone())?;
+        }
+        for area in &testbed.backbone.plan.regions {
+            let site = testbed.start_site(area).await?;
             testbed.sites.push(site);
         }
         testbed.wait_connected(START_TIMEOUT).await?;
         testbed.wait_attached(START_TIMEOUT).await?;
         Ok(testbed)
-    }
-
-    pub(super) fn start_etcd(&self, host: &Host, url: &str) -> Outcome<Process> {
-        let mut command = Command::new("etcd");
-        command
-            .arg("--data-dir")
-            .arg(self.dir.file("etcd"))
-            .args(["--listen-client-urls", url, "--advertise-client-urls", url])
-            .args(["--listen-peer-urls", "http://127.0.0.1:2380"])
-            .args(["--log-level", "error"]);
-        host.spawn(command, &self.dir.file("etcd.log"))
-            .map_err(Failure::failed)
-    }
-
-    fn start_relay_process(&self, host: &Host, area: &Area) -> Outcome<Process> {
-        let ahead = self.config.clocks.get(&area.region);
-        let argument =
-            ahead.map(|ahead| format!("--set=lab.clock_ahead_s={}", ahead.as_secs_f64()));
-        self.start_node(host, &area.relay.id, "relay", argument.as_slice())
-    }
-
-    fn start_node(
-        &self,
-        host: &Host,
-        id: &NodeId,
-        role: &str,
-        arguments: &[String],
-    ) -> Outcome<Process> {
-        let mut command = Command::new(std::env::current_exe().map_err(Failure::failed)?);
-        let folder = self.dir.node(id);
-        command
-            .arg(role)
-            .arg("--config")
-            .arg(folder.join("config.toml"))
-            .args(arguments);
-        host.spawn(command, &folder.join("log.txt"))
-            .map_err(Failure::failed)
     }
 
     /// Adds the users' access network to all links of their hosts.
@@ -223,133 +150,104 @@ impl Testbed {
         Ok(())
     }
 
-    async fn start_site(&self, area: &Area, plan: &Plan, authority: &Authority) -> Outcome<Site> {
-        let host = |name: &str| self.lab.host(name).map_err(Failure::failed).cloned();
-        let relay_host = host(&area.region)?;
-        let runtime = HostRuntime::start(&relay_host)?;
+    async fn start_site(&self, area: &Area) -> Outcome<Site> {
         let mut site = Site {
             area: area.clone(),
-            relay: Some(self.start_relay_process(&relay_host, area)?),
-            edge_host: relay_host.clone(),
-            host: relay_host,
-            runtime,
-            edge: None,
+            runtime: SideRuntime::on_host(self.host(&area.region)?)?,
             bench_node: None,
             users: None,
         };
         match self.config.edges {
-            EdgePlacement::None => return Ok(site),
+            EdgePlacement::None => {}
             EdgePlacement::RelayHost => {
-                site.bench_node =
-                    Some(start_bench_edge(area, plan, authority, &site.runtime).await?)
+                let config = bench_edge_config(area, &self.backbone)?;
+                site.bench_node = Some(site.runtime.run(Edge::start(config)).await??);
             }
             EdgePlacement::OwnHost { .. } => {
-                site.edge_host = host(&edge_host(&area.region))?;
-                site.users = Some(HostRuntime::start(&host(&user_host(&area.region))?)?);
+                site.users = Some(SideRuntime::on_host(self.host(&user_host(&area.region))?)?);
             }
         }
-        site.edge = Some(self.start_node(&site.edge_host, &area.edge.id, "edge", &[])?);
         Ok(site)
-    }
-
-    /// Restarts a relay that was killed.
-    pub fn start_relay(&mut self, node: &str) -> Outcome {
-        let Some(at) = self.sites.iter().position(|site| site.has(node)) else {
-            return Err(Failure::failed(format!("relay {node} not found")));
-        };
-        let process = self.start_relay_process(&self.sites[at].host, &self.sites[at].area)?;
-        self.sites[at].relay = Some(process);
-        Ok(())
-    }
-
-    /// Restarts an edge that was killed.
-    pub fn start_edge(&mut self, node: &str) -> Outcome {
-        let has_edge = |site: &Site| site.area.edge.id.as_str() == node;
-        let Some(at) = self.sites.iter().position(has_edge) else {
-            return Err(Failure::failed(format!("edge {node} not found")));
-        };
-        let site = &self.sites[at];
-        let process = self.start_node(&site.edge_host, &site.area.edge.id, "edge", &[])?;
-        self.sites[at].edge = Some(process);
-        Ok(())
     }
 }
 
-/// Starts the bench's own edge of a region.
-async fn start_bench_edge(
-    area: &Area,
-    plan: &Plan,
-    authority: &Authority,
-    runtime: &HostRuntime,
-) -> Outcome<BenchEdge> {
+/// The configuration of the bench's own edge in a region.
+fn bench_edge_config(area: &Area, backbone: &Backbone) -> Outcome<Config> {
     let name = bench_edge(&area.region);
-    let pair = authority.issue(&name)?;
+    let pair = backbone.authority.issue(&name)?;
     let mut config = Config::new(
         NodeId::new(&name).map_err(Failure::failed)?,
         Role::Edge,
         area.region.clone(),
         SocketAddr::new(area.relay.quic.ip(), 0),
         tls::Identity::Pem {
-            ca: authority.pem(),
+            ca: backbone.authority.pem(),
             cert: pair.certificate,
             key: pair.key,
         },
     );
     config.country.clone_from(&area.place.country);
     (config.lat, config.lon) = (area.place.lat, area.place.lon);
-    config.controllers = vec![files::controller_url(plan.controller.grpc)];
+    config.controllers.clone_from(&backbone.controller_urls);
     config.controller_tls = Some(config.tls.clone());
-    let node = runtime.run(Node::bind(config)).await?;
-    let node = node.map_err(Failure::failed)?;
-    let handle = node.handle();
-    let stop = CancellationToken::new();
-    runtime.spawn(node.run(stop.clone()));
-    Ok(BenchEdge {
-        node: handle,
-        _stop: stop.drop_guard(),
-    })
+    Ok(config)
 }
 
-/// The default ports on each host's address.
-fn plan(config: &TestbedConfig, lab: &Lab) -> Outcome<Plan> {
-    let id = |name: String| NodeId::new(&name).map_err(Failure::failed);
-    let ip = |host: &str| lab.address(host).map_err(Failure::failed);
-    let address = |ip: Ipv4Addr, port: u16| SocketAddr::from((ip, port));
-    let control = ip(CONTROL)?;
-    let areas = config.regions.iter().map(|region| {
-        let relay = ip(region)?;
-        let edge = match config.edges {
-            EdgePlacement::OwnHost { .. } => ip(&edge_host(region))?,
-            _ => relay,
+/// Each process has the default ports on its host's address. Also returns the name of etcd, if that is installed.
+fn create_backbone(
+    config: &TestbedConfig,
+    lab: &Lab,
+    folder: &Path,
+) -> Outcome<(Backbone, Option<NodeId>)> {
+    use Purpose::*;
+    let address = |host: &str, port| {
+        let ip = lab.address(host).map_err(Failure::failed)?;
+        Outcome::Ok(SocketAddr::from((ip, port)))
+    };
+    let mut layout = Layout::regional(&config.regions);
+    if config.edges == EdgePlacement::None {
+        layout.edges = 0;
+    }
+    let plan = Plan::new(layout, &config.matrix, |purpose, index| {
+        let region = &config.regions[index];
+        let host = match (purpose, config.edges) {
+            (Grpc | Dashboard | ControllerAdmin | Control, _) => CONTROL.to_owned(),
+            (RelayQuic | RelayAdmin, _) => region.to_string(),
+            (_, EdgePlacement::OwnHost { .. }) => edge_host(region),
+            _ => region.to_string(),
         };
-        Ok(Area {
-            region: region.clone(),
-            place: config.matrix.places()[region].clone(),
-            relay: Relay {
-                id: id(format!("{region}-relay-1"))?,
-                quic: address(relay, 7443),
-                admin: address(relay, 9101),
-            },
-            edge: Edge {
-                id: id(format!("{region}-edge-1"))?,
-                quic: address(edge, 7444),
-                http: address(edge, 8080),
-                rtmp: address(edge, 1935),
-                webrtc: address(edge, 8189),
-                admin: address(edge, 9201),
-            },
-        })
-    });
-    Ok(Plan {
-        controller: Controller {
-            id: id("controller-1".to_owned())?,
-            grpc: address(control, 7440),
-            http: address(control, 7480),
-            admin: address(control, 9090),
-        },
-        regions: areas.collect::<Outcome<_>>()?,
-        control: address(control, 7481),
-    })
+        address(&host, purpose.default_port())
+    })?;
+    let etcd = Etcd {
+        binary: Path::new("etcd"),
+        no_fsync: false,
+    };
+    let addresses = (address(CONTROL, 2379)?, address(CONTROL, 2380)?);
+    let etcd = etcd.members(folder, is_installed("etcd").then_some(addresses).as_slice());
+    let options = files::Options {
+        etcd: &etcd::urls(&etcd),
+        controller_tls: true,
+        open: true,
+        ..files::Options::default()
+    };
+    let mut backbone = Backbone::create(DataDir::take(folder)?, plan, &options)?;
+    let etcd_id = etcd.first().map(|member| member.id.clone());
+    backbone.specs.splice(..0, etcd);
+    for spec in &mut backbone.specs {
+        let host = lab.hosts().find(|(_, ip)| spec.admin.ip() == *ip);
+        spec.host = host.map(|(host, _)| host.clone());
+        for area in &backbone.plan.regions {
+            if spec.id == area.edge.id {
+                // `bench history` checks only messages that members publish.
+                spec.set("messages.presence", false);
+            } else if spec.id == area.relay.id
+                && let Some(ahead) = config.clocks.get(&area.region)
+            {
+                spec.set("lab.clock_ahead_s", ahead.as_secs_f64());
+            }
+        }
+    }
+    Ok((backbone, etcd_id))
 }
 
 fn is_installed(program: &str) -> bool {

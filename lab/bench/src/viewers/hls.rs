@@ -8,7 +8,7 @@ use super::{Arrival, Server, http::Connection};
 /// Plays `ROOM/STREAM` from its newest independent part on, with two requests for each part as players make them: the
 /// playlist, and the part that it announces. The frames of a part arrive together.
 pub async fn hls(server: &Server, stream: &str, mut arrived: impl FnMut(Arrival)) -> Outcome {
-    let mut connection = Connection::open(server).await?;
+    let mut connection = Connection::open(server, server.connect().await?).await?;
     let index = format!("/hls/{stream}/index.m3u8?_HLS_skip=YES");
     let mut last = None;
     loop {

@@ -15,7 +15,7 @@ use hyper_util::rt::TokioIo;
 use longspan_command::{Failure, Outcome};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Server;
+use super::{Server, Socket};
 
 /// Dropping it closes the socket.
 pub(super) struct Connection {
@@ -28,8 +28,8 @@ pub(super) struct Connection {
 pub(super) struct Response(hyper::Response<Incoming>);
 
 impl Connection {
-    pub(super) async fn open(server: &Server) -> Outcome<Connection> {
-        let socket = TokioIo::new(server.connect().await?);
+    pub(super) async fn open(server: &Server, socket: Socket) -> Outcome<Connection> {
+        let socket = TokioIo::new(socket);
         let (requests, driver) = http1::handshake(socket).await.map_err(Failure::failed)?;
         Ok(Connection {
             host: server.address.clone(),

@@ -22,7 +22,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::either::Either;
 
 pub use self::{
-    flv::flv,
+    flv::{FlvTags, flv},
     hls::hls,
     rtmp::{rtmp, rtmp_polling},
 };
@@ -32,6 +32,29 @@ pub const TLS_NAME: &str = "localhost";
 
 /// TCP, with TLS or without.
 pub type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+
+/// How the viewers play.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    Rtmp,
+    Flv,
+    Hls,
+}
+
+impl Protocol {
+    pub async fn play(
+        self,
+        server: &Server,
+        stream: &str,
+        arrived: impl FnMut(Arrival),
+    ) -> Outcome {
+        match self {
+            Protocol::Rtmp => rtmp(server, stream, arrived).await,
+            Protocol::Flv => flv(server, stream, arrived).await,
+            Protocol::Hls => hls(server, stream, arrived).await,
+        }
+    }
+}
 
 /// Where viewers connect.
 #[derive(Clone)]

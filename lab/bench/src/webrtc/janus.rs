@@ -3,24 +3,22 @@
 
 use std::{
     fs,
-    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, SocketAddr, UdpSocket},
     path::Path,
-    process::{Child, Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
 use hyper::Method;
-use longspan_command::{Failure, Outcome, http};
+use longspan_command::{Failure, Outcome, http, local::child::Child};
 use serde_json::{Value, json};
 use str0m::media::MediaKind;
-use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
 
 use super::{
     connection::Connection,
     media::{OPUS, Packet, VIDEO},
 };
-use crate::usage::Usage;
+use crate::{node_process::Processes, usage::Usage, wait};
 
 /// Time limit until its API answers.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,57 +37,36 @@ pub(super) struct Janus {
     feed: UdpSocket,
     video: SocketAddr,
     audio: SocketAddr,
-    _folder: TempDir,
+    _processes: Processes,
 }
 
 impl Janus {
     /// Starts it with a stream that comes by RTP. With `threads` all viewers share so many; otherwise each has its
     /// own, which is Janus's default.
     pub(super) async fn start(threads: Option<u32>) -> Outcome<Janus> {
-        let folder = tempfile::tempdir().map_err(Failure::failed)?;
-        let any = (Ipv4Addr::LOCALHOST, 0);
-        let (api, video, audio) = {
-            let api = TcpListener::bind(any).map_err(Failure::failed)?;
-            let ports = [UdpSocket::bind(any), UdpSocket::bind(any)];
-            let [video, audio] = ports.map(|socket| socket.and_then(|it| it.local_addr()));
-            let api = api.local_addr().map_err(Failure::failed)?;
-            let (video, audio) = (
-                video.map_err(Failure::failed)?,
-                audio.map_err(Failure::failed)?,
-            );
-            (api, video, audio)
-        };
-        configure(folder.path(), api, video, audio, threads).map_err(Failure::failed)?;
-        let log = fs::File::create(folder.path().join("log.txt")).map_err(Failure::failed)?;
-        let process = Command::new("janus")
-            .arg("--configs-folder")
-            .arg(folder.path())
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().map_err(Failure::failed)?)
-            .stderr(log)
-            .spawn()
-            .map_err(|error| Failure::failed(format!("janus failed to start: {error}")))?;
+        let mut processes = Processes::new()?;
+        let (ports, folder) = (&mut processes.ports, processes.folder.path());
+        let (api, video, audio) = (ports.take()?, ports.take()?, ports.take()?);
+        configure(folder, api, video, audio, threads).map_err(Failure::failed)?;
+        let mut command = Command::new("janus");
+        command.arg("--configs-folder").arg(folder);
+        let process = processes.start_peer("janus", &command, api).await?;
         let janus = Janus {
             process,
             url: format!("http://{api}/janus"),
-            feed: UdpSocket::bind(any).map_err(Failure::failed)?,
+            feed: UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).map_err(Failure::failed)?,
             video,
             audio,
-            _folder: folder,
+            _processes: processes,
         };
-        let deadline = Instant::now() + START_TIMEOUT;
         let info = format!("{}/info", janus.url);
-        while let Err(error) = http::request(Method::GET, &info, None, None, START_TIMEOUT).await {
-            if Instant::now() > deadline {
-                return Err(error);
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        let request = async || http::request(Method::GET, &info, None, None, START_TIMEOUT).await;
+        wait::retry(START_TIMEOUT, POLL_INTERVAL, "janus responds", request).await?;
         Ok(janus)
     }
 
     pub(super) fn usage(&self) -> Outcome<Usage> {
-        Usage::of(self.process.id()).ok_or_else(|| Failure::failed("janus exited during the run"))
+        Usage::of_child(&self.process)
     }
 
     /// Sends a packet of the stream to it.
@@ -122,13 +99,6 @@ impl Janus {
         start["jsep"] = json!({ "type": "answer", "sdp": answer, "trickle": false });
         call(&handle, start).await?;
         Ok(connection)
-    }
-}
-
-impl Drop for Janus {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

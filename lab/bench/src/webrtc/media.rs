@@ -6,7 +6,7 @@ use longspan_clock::unix_micros;
 use str0m::media::MediaKind;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::load::FrameSizes;
+use crate::frames::Shape;
 
 /// Payload types.
 pub(super) const VIDEO: u8 = 96;
@@ -50,7 +50,7 @@ pub(super) struct Packet {
 }
 
 /// Calls `send` with each packet when it is due. Does not end.
-pub(super) async fn run(sizes: FrameSizes, mut send: impl FnMut(Packet)) {
+pub(super) async fn run(sizes: Shape, mut send: impl FnMut(Packet)) {
     let every = |period| {
         let mut tick = interval(period);
         // After a delay the missing packets are sent at once: the rate is part of the measurement.

@@ -31,9 +31,10 @@ use self::{
     viewer::{Phase, Received, Viewer},
 };
 use crate::{
-    load::Load,
+    cost::Meter,
+    load::{Load, Started},
+    loopback::{Config, Loopback},
     report,
-    room_log::backbone::{LocalBackbone, Options},
     usage::Usage,
 };
 
@@ -65,12 +66,11 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
     let _publisher = server.publish(load).await?;
     // The stream is known before anybody asks for it.
     sleep(SETTLE).await;
-    let empty = server.usage()?.rss_bytes;
+    let empty = server.usage()?;
 
     eprintln!("connecting {viewers} viewers");
     let (phase, phases) = watch::channel(Phase::Before);
-    let (watching, mut count) = watch::channel(0u32);
-    let watching = Arc::new(watching);
+    let watching = Started::default();
     let mut tasks = JoinSet::new();
     let connecting = stream::iter(0..viewers).map(|_| server.watch());
     let mut connected = connecting.buffer_unordered(MAX_CONNECTING);
@@ -78,25 +78,18 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
         let viewer = Viewer::new(connection?, phases.clone());
         tasks.spawn(viewer.run(watching.clone()));
     }
-    let all = timeout(FIRST_PACKET_TIMEOUT, count.wait_for(|n| *n == viewers));
-    if all.await.is_err() {
-        let count = *count.borrow();
-        return Err(Failure::failed(format!(
-            "{count} of {viewers} viewers received a packet within {FIRST_PACKET_TIMEOUT:?}"
-        )));
-    }
+    watching.wait(viewers, FIRST_PACKET_TIMEOUT).await?;
     sleep(SETTLE).await;
 
     let duration = Duration::from_secs(load.seconds);
     eprintln!("measuring for {duration:?}");
-    let own_usage = || Usage::of(std::process::id()).map_or(0, |usage| usage.cpu_us);
-    let (before, own_before) = (server.usage()?, own_usage());
+    let meter = Meter::start(empty, server.usage()?);
     let began = Instant::now();
     phase.send_replace(Phase::Measured);
     sleep(duration).await;
     phase.send_replace(Phase::Late);
     let took = began.elapsed().as_secs_f64();
-    let (after, own_after) = (server.usage()?, own_usage());
+    let cost = meter.stop(server.usage()?);
     sleep(LATE).await;
     phase.send_replace(Phase::After);
     let mut received = Received::default();
@@ -109,28 +102,18 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
     let ended = timeout(FIRST_PACKET_TIMEOUT, all).await;
     ended.map_err(|_| Failure::failed("some viewers stopped receiving packets"))??;
 
-    let per_packet = |cpu_us: u64| report::round(cpu_us as f64 / received.packets.max(1) as f64, 2);
-    let cpu_us = after.cpu_us - before.cpu_us;
-    let gbit = received.bytes as f64 * 8.0 / 1e9;
-    Ok(report::report(
-        0,
-        json!({
-            "delivered_per_s": report::round(received.packets as f64 / took, 1),
-            "bytes_per_s": report::round(received.bytes as f64 / took, 0),
-            "cpu_us_per_packet": per_packet(cpu_us),
-            "cpu_s_per_gbit": report::round(cpu_us as f64 / 1e6 / gbit, 3),
-            "latency_ms": received.latency.json(),
-            "rss_bytes_per_receiver": after.rss_bytes.saturating_sub(empty) / u64::from(viewers),
-            "rss_bytes": after.rss_bytes,
-            "lost": received.lost,
-            // The load uses CPU time that the server cannot have.
-            "generator_cpu_us_per_packet": per_packet(own_after - own_before),
-        }),
-    ))
+    let cost = cost.json(viewers, "packet", received.packets, received.bytes);
+    let figures = json!({
+        "delivered_per_s": report::round(received.packets as f64 / took, 1),
+        "bytes_per_s": report::round(received.bytes as f64 / took, 0),
+        "latency_ms": received.latency.json(),
+        "lost": received.lost,
+    });
+    Ok(report::report(0, report::merge(figures, cost)))
 }
 
 enum Server {
-    Edge(Box<LocalBackbone>),
+    Edge(Box<Loopback>),
     #[cfg(feature = "peers")]
     Janus(Arc<janus::Janus>),
 }
@@ -139,10 +122,11 @@ impl Server {
     async fn start(kind: ServerKind) -> Outcome<Server> {
         Ok(match kind {
             ServerKind::Edge { binary } => {
-                let (dir, options) = (std::env::temp_dir(), Options { tls: false, binary });
-                Server::Edge(Box::new(
-                    LocalBackbone::start_with(1, &dir, &options).await?,
-                ))
+                let config = Config {
+                    binary: binary.as_deref(),
+                    ..Config::default()
+                };
+                Server::Edge(Box::new(Loopback::start(config).await?))
             }
             #[cfg(feature = "peers")]
             ServerKind::Janus { threads } => {
@@ -153,7 +137,7 @@ impl Server {
 
     /// Publishes the stream until the result is dropped.
     async fn publish(&self, load: &Load) -> Outcome<JoinSet<()>> {
-        let sizes = load.frame_sizes();
+        let sizes = load.shape();
         let mut tasks = JoinSet::new();
         match self {
             Server::Edge(backbone) => {

@@ -1,6 +1,6 @@
 //! Counts what one viewer receives.
 
-use std::{collections::HashMap, ops::RangeInclusive, sync::Arc};
+use std::{collections::HashMap, ops::RangeInclusive};
 
 use longspan_clock::unix_micros;
 use longspan_command::{Failure, Outcome};
@@ -11,7 +11,7 @@ use super::{
     connection::Connection,
     media::{self, VIDEO},
 };
-use crate::report::Distribution;
+use crate::{load::Started, report::Distribution};
 
 /// How far the measurement is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,14 +67,14 @@ impl Viewer {
     }
 
     /// Adds one to `watching` with the first packet. Ends with the phase [`After`](Phase::After).
-    pub(super) async fn run(mut self, watching: Arc<watch::Sender<u32>>) -> Outcome<Received> {
+    pub(super) async fn run(mut self, watching: Started) -> Outcome<Received> {
         let mut is_watching = false;
         loop {
             match self.connection.next().await? {
                 Event::RtpPacket(packet) => {
                     if !is_watching {
                         is_watching = true;
-                        watching.send_modify(|count| *count += 1);
+                        watching.add();
                     }
                     let phase = *self.phase.borrow();
                     if phase == Phase::After {

@@ -6,14 +6,17 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use longspan_command::{Failure, Outcome, Role, http::Api, output::items};
+use longspan_command::{Failure, Outcome, Role, http::Api, local::files::STORE, output::items};
 use serde_json::{Map, Value, json};
 
 use super::{
     Run, patiently,
     platform::{create_room, end_room, text},
 };
-use crate::report::{Distribution, round};
+use crate::{
+    etcd,
+    report::{Distribution, round},
+};
 
 /// The items of a page. A tenant has 25 classes a day, so most pages are as full on day 1 as later.
 const PAGE: usize = 25;
@@ -64,7 +67,7 @@ impl Run<'_> {
     /// Of one process of each role.
     async fn memory(&self) -> Outcome<Value> {
         let mut bytes = BTreeMap::new();
-        for controller in 0..self.cluster.apis.len() {
+        for controller in 0..self.cluster.plan.controllers.len() {
             let role = if controller == self.leader {
                 "leader"
             } else {
@@ -73,14 +76,16 @@ impl Run<'_> {
             bytes.insert(role, self.cluster.controller_usage(controller)?.rss_bytes);
         }
         for (name, role) in [("relay", Role::Relay), ("edge", Role::Edge)] {
-            let all = self.cluster.node_usage(role)?;
-            bytes.extend(all.iter().map(|node| (name, node.rss_bytes)).max());
+            for node in self.cluster.specs_of(role) {
+                let most = bytes.entry(name).or_default();
+                *most = self.cluster.node_usage(&node.id)?.rss_bytes.max(*most);
+            }
         }
         let mean = self
             .cluster
             .etcd_usage()?
             .rss_bytes
-            .checked_div(self.cluster.etcd_urls().len() as u64);
+            .checked_div(self.cluster.etcd.len() as u64);
         bytes.extend(mean.map(|mean| ("etcd", mean)));
         if let Some(postgres) = &self.postgres {
             bytes.insert("postgres", postgres.memory_bytes().await?);
@@ -93,8 +98,9 @@ impl Run<'_> {
 
     /// Reads all keys through etcd's JSON gateway, and compacts its history as a leader does after five minutes.
     async fn store(&self) -> Outcome<Value> {
-        let Some(url) = self.cluster.etcd_urls().pop() else {
-            return Ok(json!({ "file_mb": mb(self.cluster.embedded_bytes()? as f64) }));
+        let Some(url) = etcd::urls(&self.cluster.etcd).pop() else {
+            let file = std::fs::metadata(self.cluster.dir.file(STORE)).map_err(Failure::failed)?;
+            return Ok(json!({ "file_mb": mb(file.len() as f64) }));
         };
         let etcd = Api {
             base: format!("{url}/v3/kv"),
@@ -219,7 +225,7 @@ impl Run<'_> {
                         self.read(&path).await
                     })
                     .await?;
-                    times.record_us(began.elapsed().as_micros() as u64);
+                    times.record(began.elapsed());
                     *total += began.elapsed();
                 }
             }
@@ -240,7 +246,7 @@ impl Run<'_> {
             );
             let began = Instant::now();
             patiently("a room is created", async || create_room(&app, &room).await).await?;
-            times.record_us(began.elapsed().as_micros() as u64);
+            times.record(began.elapsed());
             patiently("a room has ended", async || end_room(&app, &room).await).await?;
         }
         Ok(percentiles(&times))
@@ -249,10 +255,15 @@ impl Run<'_> {
     /// Kills the leader. Returns the seconds until the next one has created a room and served every list.
     async fn fail_over(&mut self, day: u32) -> Outcome<f64> {
         let (requests, killed, began) = (self.requests(day, 0).await?, self.leader, Instant::now());
-        self.cluster.kill(killed).await?;
-        self.leader = (killed + 1) % self.cluster.apis.len();
+        let (nodes, id) = (
+            &self.cluster.nodes,
+            &self.cluster.plan.controllers[killed].id,
+        );
+        self.clock.clean_up_after(nodes);
+        nodes.kill(id).await?;
+        self.leader = (killed + 1) % self.cluster.plan.controllers.len();
         if self.leader == killed {
-            self.cluster.restart(killed)?;
+            nodes.respawn(id).await?;
         }
         let app = self.platform.app(&self.api(), 0);
         patiently("a new leader creates a room", async || {
@@ -267,7 +278,7 @@ impl Run<'_> {
         }
         let seconds = round(began.elapsed().as_secs_f64(), 2);
         if self.leader != killed {
-            self.cluster.restart(killed)?;
+            nodes.respawn(id).await?;
         }
         self.wait_for_backbone().await.map(|()| seconds)
     }

@@ -20,17 +20,16 @@ use std::{
 
 use clap::{ValueEnum, value_parser};
 use longspan_clock::unix_ms;
-use longspan_command::{
-    Failure, Outcome, http::Api, local::pki::Authority, open_files, output::items,
-};
+use longspan_command::{Failure, Outcome, http::Api, open_files, output::items};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use self::{platform::Platform, postgres::Postgres};
 use crate::{
-    cluster::{self, Cluster},
+    etcd::Etcd,
     fake_clock::FakeClock,
-    report,
+    loopback::{Config, Loopback, metric},
+    report, wait,
 };
 
 const HOUR_MS: u64 = 3_600_000;
@@ -137,7 +136,7 @@ struct Run<'a> {
     platform: Platform<'a>,
     /// The index of the controller that leads.
     leader: usize,
-    cluster: Cluster,
+    cluster: Loopback,
     postgres: Option<Postgres>,
     clock: Arc<FakeClock>,
 }
@@ -219,26 +218,26 @@ impl Run<'_> {
             today_ms: unix_ms() / DAY_MS * DAY_MS,
         };
         let clock = Arc::new(FakeClock::new(calendar.morning_ms(1) / 1_000)?);
-        let (authority, has_etcd) = (Authority::new()?, args.store == Store::Etcd);
-        let options = cluster::Options {
-            etcd: has_etcd.then_some(&args.etcd),
+        let etcd = (args.store == Store::Etcd).then_some(Etcd {
+            binary: &args.etcd,
             no_fsync: args.no_fsync,
-            controllers: if has_etcd { 2 } else { 1 },
-            program: None,
+        });
+        let config = Config {
+            controllers: if etcd.is_some() { 2 } else { 1 },
+            relays: RELAYS,
+            etcd,
+            is_secure: true,
             clock: Some(clock.clone()),
+            ..Config::default()
         };
-        let mut cluster = Cluster::start(options, &authority).await?;
-        let address = cluster.spare_address()?;
-        let postgres = async {
-            match args.no_database {
-                true => Ok(None),
-                false => Postgres::start(args.postgres.as_deref(), address, args.explain)
-                    .await
-                    .map(Some),
-            }
+        let mut cluster = Loopback::start(config).await?;
+        let address = cluster.ports.take()?;
+        let postgres = match args.no_database {
+            true => None,
+            false => Some(Postgres::start(args.postgres.as_deref(), address, args.explain).await?),
         };
-        let (postgres, edge) = tokio::try_join!(postgres, cluster.start_nodes(RELAYS, &authority))?;
-        let platform = Platform::new(args, calendar, &admin_api(&cluster, 0), edge).await?;
+        let edge = cluster.plan.regions[0].edge.http;
+        let platform = Platform::new(args, calendar, &cluster.api(0), edge).await?;
         let run = Run {
             args,
             calendar,
@@ -253,7 +252,7 @@ impl Run<'_> {
     }
 
     fn api(&self) -> Api {
-        admin_api(&self.cluster, self.leader)
+        self.cluster.api(self.leader)
     }
 
     /// A new URL makes the leader number its audit records after those in the database, as after a restore.
@@ -270,8 +269,8 @@ impl Run<'_> {
 
     /// Until each controller responds, and all nodes have a session.
     async fn wait_for_backbone(&self) -> Outcome {
-        for controller in 0..self.cluster.apis.len() {
-            let api = admin_api(&self.cluster, controller);
+        for controller in 0..self.cluster.plan.controllers.len() {
+            let api = self.cluster.api(controller);
             let complete = patiently("all nodes are up", async || {
                 let nodes = items(api.get("/nodes").await?);
                 match nodes.iter().filter(|node| node["up"] == true).count() {
@@ -310,7 +309,10 @@ impl Run<'_> {
         }
         let no_leader = || Failure::failed("no controller is the leader");
         self.leader = patiently("a controller leads", async || {
-            self.cluster.leader().await.ok_or_else(no_leader)
+            self.cluster
+                .leading_controller()
+                .await
+                .ok_or_else(no_leader)
         })
         .await?;
         Ok(load)
@@ -344,8 +346,8 @@ impl Run<'_> {
         }
         let mut is_full = false;
         for limit in CLASS_LIMITS.into_iter().chain([AUDIT_LIMIT]) {
-            let metric = format!("longspan_history_dropped_total{{limit=\"{limit}\"}}");
-            if self.cluster.controller_metric(self.leader, &metric).await > Some(0.0) {
+            let name = format!("longspan_history_dropped_total{{limit=\"{limit}\"}}");
+            if metric(self.cluster.plan.controllers[self.leader].admin, &name).await > Some(0.0) {
                 let first = &mut figures["first_dropped"][limit.replace(' ', "_")];
                 if first.is_null() {
                     *first = json!({ "day": day });
@@ -357,27 +359,7 @@ impl Run<'_> {
     }
 }
 
-fn admin_api(cluster: &Cluster, controller: usize) -> Api {
-    Api {
-        base: cluster.apis[controller].clone(),
-        token: Some(cluster.admin_token.clone()),
-        hint: "the controller does not respond",
-        ..Api::default()
-    }
-}
-
-/// Repeats an attempt until it succeeds. Pauses are 2 % of the time so far, and at least 20 ms.
+/// Repeats an attempt until it succeeds.
 async fn patiently<T>(what: &str, attempt: impl AsyncFn() -> Outcome<T>) -> Outcome<T> {
-    let began = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(result) => return Ok(result),
-            Err(why) if began.elapsed() >= PATIENCE => {
-                return Err(Failure::failed(format!(
-                    "timed out after {PATIENCE:?} waiting until {what}: {why}"
-                )));
-            }
-            Err(_) => sleep((began.elapsed() / 50).max(Duration::from_millis(20))).await,
-        }
-    }
+    wait::retry(PATIENCE, Duration::from_millis(20), what, attempt).await
 }

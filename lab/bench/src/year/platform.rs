@@ -9,18 +9,18 @@ use std::{
 
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use futures_util::{SinkExt, StreamExt, TryStreamExt, future::try_join_all, stream};
+use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use longspan_command::{Failure, Outcome, http::Api};
 use serde_json::{Value, json};
-use tokio::{net::TcpStream, time::timeout};
-use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
+use tokio::time::timeout;
 
 use super::{Args, Calendar, patiently};
-use crate::report::{Distribution, round};
+use crate::{
+    member_socket::{self, Socket},
+    report::{Distribution, round},
+};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
-
-type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
 /// A tenant with its `app` token and its signing key.
 struct School {
@@ -99,9 +99,7 @@ impl<'a> Platform<'a> {
             let (app, room, began) = (self.app(api, class), self.room(day, class), Instant::now());
             self.retry("a room is created", async || create_room(&app, &room).await)
                 .await?;
-            creations
-                .borrow_mut()
-                .record_us(began.elapsed().as_micros() as u64);
+            creations.borrow_mut().record(began.elapsed());
             let joins = (0..self.args.participants).map(async |user| {
                 let token = self
                     .school(class)
@@ -145,18 +143,11 @@ impl<'a> Platform<'a> {
     /// Returns when the room's log has acknowledged the member's message.
     async fn join(&self, room: &str, token: &str) -> Outcome<Socket> {
         let url = format!("ws://{}/rooms/{room}/messages?token={token}", self.edge);
-        let hello = json!({ "t": "hello", "session": format!("{:032x}", rand::random::<u128>()) });
         let chat =
             json!({ "t": "pub", "n": 1, "class": "log", "topic": "chat", "body": "Good morning" });
         let joined = timeout(JOIN_TIMEOUT, async {
-            let (mut socket, _) = connect_async(url).await.map_err(Failure::failed)?;
-            for (request, expected) in [(hello, "welcome"), (chat, "ack")] {
-                socket
-                    .send(request.to_string().into())
-                    .await
-                    .map_err(Failure::failed)?;
-                receive(&mut socket, expected).await?;
-            }
+            let mut socket = member_socket::join(&url, rand::random()).await?;
+            member_socket::request(&mut socket, &chat, "ack").await?;
             Ok(socket)
         });
         joined.await.map_err(Failure::failed)?
@@ -247,22 +238,4 @@ pub async fn end_room(api: &Api, room: &str) -> Outcome {
     api.post(&format!("/rooms/{room}/end"), &json!({}))
         .await
         .map(drop)
-}
-
-async fn receive(socket: &mut Socket, expected: &str) -> Outcome {
-    while let Some(frame) = socket.next().await {
-        let message: Value = serde_json::from_slice(&frame.map_err(Failure::failed)?.into_data())
-            .unwrap_or_default();
-        if message["t"] == expected {
-            return Ok(());
-        } else if message["t"] == "err" && !is_delay(&message) {
-            return Err(Failure::failed(message));
-        }
-    }
-    Err(Failure::failed("the edge closed the connection"))
-}
-
-/// The edge reports that the welcome is late.
-fn is_delay(error: &Value) -> bool {
-    error["error"] == "unavailable" && error["n"].is_null()
 }

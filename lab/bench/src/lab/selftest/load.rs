@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use longspan_command::{Failure, Outcome};
+use longspan_command::Outcome;
 use longspan_lab::tun::Lab;
 use serde::Serialize;
 
 use super::udp::{Plan, stream};
-use crate::usage::Usage;
+use crate::{report::quantile, usage::Usage};
 
 const OFFERED_PER_S: [u32; 6] = [1_000, 5_000, 10_000, 20_000, 40_000, 80_000];
 
@@ -30,27 +30,18 @@ pub struct LoadResult {
     cpu_cores: f64,
 }
 
-/// CPU time of this process in seconds.
-fn cpu() -> Outcome<f64> {
-    let usage = Usage::of(std::process::id());
-    let usage = usage.ok_or_else(|| Failure::failed("cannot read /proc/self/stat"))?;
-    Ok(usage.cpu_us as f64 / 1e6)
-}
-
 /// Sends at each rate for `seconds`. `delay` is the configured one, in ms.
 pub fn run(lab: &Lab, from: &str, to: &str, delay: f64, seconds: f64) -> Outcome<Vec<LoadResult>> {
     let loads = OFFERED_PER_S.iter().map(|offered| {
-        let plan = Plan {
-            packets: (f64::from(*offered) * seconds) as usize,
-            every: Duration::from_secs(1) / *offered,
-            bytes: BYTES,
-            batch: 1,
-        };
-        let before = cpu()?;
+        let plan = Plan::new(
+            (f64::from(*offered) * seconds) as usize,
+            Duration::from_secs(1) / *offered,
+            BYTES,
+        );
+        let before = Usage::own().cpu_us;
         let received = stream(lab, from, to, plan)?;
-        let used = cpu()? - before;
-        let mut queueing: Vec<f64> = received.delays().iter().map(|took| took - delay).collect();
-        queueing.sort_by(f64::total_cmp);
+        let used = (Usage::own().cpu_us - before) as f64 / 1e6;
+        let queueing: Vec<f64> = received.delays().iter().map(|took| took - delay).collect();
         let took = received.took().as_secs_f64();
         Ok(LoadResult {
             offered_per_s: *offered,
@@ -58,8 +49,8 @@ pub fn run(lab: &Lab, from: &str, to: &str, delay: f64, seconds: f64) -> Outcome
             arrived_per_s: (received.arrived() as f64 / took) as u32,
             arrived_mbit_per_s: received.rate() / 1e6,
             lost: received.unexplained() as f64 / plan.packets as f64,
-            late_p50_ms: super::quantile(&queueing, 0.5),
-            late_p99_ms: super::quantile(&queueing, 0.99),
+            late_p50_ms: quantile(&queueing, 0.5),
+            late_p99_ms: quantile(&queueing, 0.99),
             cpu_cores: used / took,
         })
     });

@@ -17,6 +17,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use self::udp::{MIN_BYTES, Plan, Stream, overtaken, stream};
+use crate::report::quantile;
 
 /// Largest error of the median delay of a direction, in ms.
 const MAX_DELAY_ERROR: f64 = 0.5;
@@ -50,6 +51,34 @@ struct Check {
     measured: f64,
     tolerance: f64,
     ok: bool,
+}
+
+#[derive(Default)]
+struct Checks(Vec<Check>);
+
+impl Checks {
+    /// A measured NaN fails the check.
+    fn near(
+        &mut self,
+        what: impl Into<String>,
+        unit: &'static str,
+        set: f64,
+        measured: f64,
+        tolerance: f64,
+    ) {
+        self.0.push(Check {
+            ok: (measured - set).abs() <= tolerance,
+            what: what.into(),
+            unit,
+            set,
+            measured,
+            tolerance,
+        });
+    }
+
+    fn packets(&mut self, what: &str, set: i64, measured: i64) {
+        self.near(what, "packets", set as f64, measured as f64, 0.0);
+    }
 }
 
 /// Runs all checks, or the load test, in a lab.
@@ -105,7 +134,7 @@ struct Selftest {
 
 impl Selftest {
     fn all(&self) -> Outcome<Vec<Check>> {
-        let mut checks = Vec::new();
+        let mut checks = Checks::default();
         self.delays(&mut checks)?;
         self.losses(&mut checks)?;
         self.rate(&mut checks)?;
@@ -115,13 +144,8 @@ impl Selftest {
         self.one_way_blackhole(&mut checks)?;
         let faulty = self.lab.faulty().map_err(Failure::failed)?;
         let lost_by_lab = faulty.overrun + faulty.overflowed;
-        checks.push(check_exact(
-            "dropped by the lab itself",
-            "packets",
-            0,
-            lost_by_lab as i64,
-        ));
-        Ok(checks)
+        checks.packets("dropped by the lab itself", 0, lost_by_lab as i64);
+        Ok(checks.0)
     }
 
     fn load(&self, format: Format) -> Outcome {
@@ -143,61 +167,44 @@ impl Selftest {
     }
 
     /// Different delays in both directions, without jitter.
-    fn delays(&self, checks: &mut Vec<Check>) -> Outcome {
-        let plan = Plan {
-            packets: 50 * self.scale,
-            every: Duration::from_millis(10),
-            bytes: 200,
-            batch: 1,
-        };
+    fn delays(&self, checks: &mut Checks) -> Outcome {
+        let plan = Plan::new(50 * self.scale, Duration::from_millis(10), 200);
         for (there, back) in [(1.0, 3.0), (20.0, 20.0), (119.0, 60.0), (5.0, 222.0)] {
             self.set("a", "b", Profile::default(), there)?;
             self.set("b", "a", Profile::default(), back)?;
             let mut rtt = 0.0;
             for (from, to, set) in [("a", "b", there), ("b", "a", back)] {
                 let received = self.stream(from, to, plan, checks)?;
-                let mut delays = received.delays();
-                delays.sort_by(f64::total_cmp);
+                let delays = received.delays();
                 let median = quantile(&delays, 0.5);
                 rtt += median;
-                checks.push(check_near(
+                checks.near(
                     format!("{from} → {to}, median delay"),
                     "ms",
                     set,
                     median,
                     MAX_DELAY_ERROR,
-                ));
+                );
                 let p90 = quantile(&delays, 0.9);
                 // This depends more on the machine than on the model, so the tolerance is large.
-                checks.push(check_near(
+                checks.near(
                     format!("{from} → {to}, 90th percentile"),
                     "ms",
                     set,
                     p90,
                     20.0 * MAX_DELAY_ERROR,
-                ));
+                );
                 let early = delays.iter().filter(|delay| **delay < set).count();
-                checks.push(check_exact("arrived early", "packets", 0, early as i64));
+                checks.packets("arrived early", 0, early as i64);
             }
-            checks.push(check_near(
-                "round trip".to_owned(),
-                "ms",
-                there + back,
-                rtt,
-                2.0 * MAX_DELAY_ERROR,
-            ));
+            checks.near("round trip", "ms", there + back, rtt, 2.0 * MAX_DELAY_ERROR);
         }
         Ok(())
     }
 
-    fn losses(&self, checks: &mut Vec<Check>) -> Outcome {
+    fn losses(&self, checks: &mut Checks) -> Outcome {
         let packets = 5_000 * self.scale;
-        let plan = Plan {
-            packets,
-            every: Duration::from_micros(500),
-            bytes: MIN_BYTES,
-            batch: 1,
-        };
+        let plan = Plan::new(packets, Duration::from_micros(500), MIN_BYTES);
         let bursts = |mean, burst| Loss::GilbertElliott { mean, burst };
         let cases = [
             ("none", Loss::None, 0.0, 1.0),
@@ -219,28 +226,16 @@ impl Selftest {
             let received = self.stream("a", "b", plan, checks)?;
             let (share, run_length) = received.losses();
             let (by, by_burst) = deviations(packets as f64, mean, burst);
-            checks.push(check_near(
-                format!("loss, {name}"),
-                "share",
-                mean,
-                share,
-                SIGMAS * by,
-            ));
+            checks.near(format!("loss, {name}"), "share", mean, share, SIGMAS * by);
             if mean > 0.0 {
                 let what = format!("burst, {name}");
-                checks.push(check_near(
-                    what,
-                    "packets",
-                    burst,
-                    run_length,
-                    SIGMAS * by_burst,
-                ));
+                checks.near(what, "packets", burst, run_length, SIGMAS * by_burst);
             }
         }
         Ok(())
     }
 
-    fn rate(&self, checks: &mut Vec<Check>) -> Outcome {
+    fn rate(&self, checks: &mut Checks) -> Outcome {
         for mbit in [2.0, 20.0] {
             let rate = Rate {
                 bits_per_s: (mbit * 1e6) as u64,
@@ -255,72 +250,44 @@ impl Selftest {
             let bytes = 1_200;
             let every = Duration::from_secs_f64(bytes as f64 * 8.0 / (mbit * 1.5e6));
             let seconds = 1.0 + self.scale as f64 / 2.0;
-            let plan = Plan {
-                packets: (seconds / every.as_secs_f64()) as usize,
-                every,
-                bytes,
-                batch: 1,
-            };
+            let plan = Plan::new((seconds / every.as_secs_f64()) as usize, every, bytes);
             let received = self.stream("a", "b", plan, checks)?;
             let what = format!("rate, {mbit} Mbit/s");
-            checks.push(check_near(
+            checks.near(
                 what,
                 "Mbit/s",
                 mbit,
                 received.rate() / 1e6,
                 mbit * MAX_RATE_ERROR,
-            ));
-            let mut delays = received.delays();
-            delays.sort_by(f64::total_cmp);
+            );
+            let delays = received.delays();
             // The delay of the link, the full queue, and the transmission time of the packet.
             let transmission = (bytes + 8) as f64 * 8.0 / (mbit * 1e3);
             let full = quantile(&delays, 0.95);
             let what = format!("delay behind a full queue, {mbit} Mbit/s");
-            checks.push(check_near(
-                what,
-                "ms",
-                105.0 + transmission,
-                full,
-                transmission + 2.0,
-            ));
+            checks.near(what, "ms", 105.0 + transmission, full, transmission + 2.0);
         }
         Ok(())
     }
 
-    fn jitter(&self, checks: &mut Vec<Check>) -> Outcome {
+    fn jitter(&self, checks: &mut Checks) -> Outcome {
         // 1 % of a round trip of 200 ms; packets ten times as far apart seldom wait for another.
         let profile = Profile {
             jitter: Jitter::Exponential { share_of_rtt: 0.01 },
             ..Profile::default()
         };
         self.set("a", "b", profile, 100.0)?;
-        let plan = Plan {
-            packets: 100 * self.scale,
-            every: Duration::from_millis(20),
-            bytes: 200,
-            batch: 1,
-        };
+        let plan = Plan::new(100 * self.scale, Duration::from_millis(20), 200);
         let received = self.stream("a", "b", plan, checks)?;
         let delays = received.delays();
         let mean = delays.iter().sum::<f64>() / delays.len().max(1) as f64;
         let by = MAX_DELAY_ERROR + SIGMAS * 2.0 / (plan.packets as f64).sqrt();
-        checks.push(check_near(
-            "mean delay with jitter of 2 ms".to_owned(),
-            "ms",
-            102.0,
-            mean,
-            by,
-        ));
+        checks.near("mean delay with jitter of 2 ms", "ms", 102.0, mean, by);
         Ok(())
     }
 
-    fn order(&self, checks: &mut Vec<Check>) -> Outcome {
-        let plan = Plan {
-            packets: 1_000 * self.scale,
-            every: Duration::from_millis(1),
-            bytes: 200,
-            batch: 1,
-        };
+    fn order(&self, checks: &mut Checks) -> Outcome {
+        let plan = Plan::new(1_000 * self.scale, Duration::from_millis(1), 200);
         for reorder in [false, true] {
             let profile = Profile {
                 jitter: Jitter::Exponential { share_of_rtt: 0.05 },
@@ -334,22 +301,16 @@ impl Selftest {
                 // The share that the model predicts, ± a quarter.
                 let share = overtaken as f64 / plan.packets as f64;
                 let set = self.overtaken_in_the_model(&received)?;
-                checks.push(check_near(
-                    "reordered, when configured".to_owned(),
-                    "share",
-                    set,
-                    share,
-                    set / 4.0,
-                ));
+                checks.near("reordered, when configured", "share", set, share, set / 4.0);
             } else {
-                checks.push(check_exact("overtaken", "packets", 0, overtaken as i64));
+                checks.packets("overtaken", 0, overtaken as i64);
             }
         }
         Ok(())
     }
 
     /// Datagrams that are sent in one batch are delayed and lost independently, and none is split or merged.
-    fn batches(&self, checks: &mut Vec<Check>) -> Outcome {
+    fn batches(&self, checks: &mut Checks) -> Outcome {
         let (mean, packets) = (0.1, 1_600 * self.scale);
         let plan = Plan {
             packets,
@@ -365,15 +326,9 @@ impl Selftest {
         let received = self.stream("a", "b", plan, checks)?;
         let (by, _) = deviations(packets as f64, mean, 1.0 / (1.0 - mean));
         let what = "loss in batches of 16".to_owned();
-        checks.push(check_near(
-            what,
-            "share",
-            mean,
-            received.losses().0,
-            SIGMAS * by,
-        ));
+        checks.near(what, "share", mean, received.losses().0, SIGMAS * by);
         let what = "reordered in batches";
-        checks.push(check_exact(what, "packets", 0, received.overtaken() as i64));
+        checks.packets(what, 0, received.overtaken() as i64);
         Ok(())
     }
 
@@ -403,27 +358,17 @@ impl Selftest {
         Ok(late as f64 / received.sent.len() as f64)
     }
 
-    fn one_way_blackhole(&self, checks: &mut Vec<Check>) -> Outcome {
+    fn one_way_blackhole(&self, checks: &mut Checks) -> Outcome {
         self.set("a", "b", Profile::default(), 5.0)?;
         self.set("b", "a", Profile::default(), 5.0)?;
         self.lab
             .apply(&Change::cut("a", "b").one_way())
             .map_err(Failure::failed)?;
-        let plan = Plan {
-            packets: 100,
-            every: Duration::from_millis(1),
-            bytes: 200,
-            batch: 1,
-        };
+        let plan = Plan::new(100, Duration::from_millis(1), 200);
         for (from, to, set) in [("a", "b", 0), ("b", "a", 100)] {
             let received = self.stream(from, to, plan, checks)?;
             let what = format!("{from} → {to} while a → b is cut");
-            checks.push(check_exact(
-                &what,
-                "packets",
-                set,
-                received.arrived() as i64,
-            ));
+            checks.packets(&what, set, received.arrived() as i64);
         }
         Ok(())
     }
@@ -438,11 +383,11 @@ impl Selftest {
         self.lab.apply(&change).map_err(Failure::failed)
     }
 
-    fn stream(&self, from: &str, to: &str, plan: Plan, checks: &mut Vec<Check>) -> Outcome<Stream> {
+    fn stream(&self, from: &str, to: &str, plan: Plan, checks: &mut Checks) -> Outcome<Stream> {
         let received = stream(&self.lab, from, to, plan)?;
         if received.unexplained() != 0 {
             let what = format!("{from} → {to}, lost but not by the model");
-            checks.push(check_exact(&what, "packets", 0, received.unexplained()));
+            checks.packets(&what, 0, received.unexplained());
         }
         Ok(received)
     }
@@ -460,28 +405,6 @@ fn deviations(packets: f64, mean: f64, burst: f64) -> (f64, f64) {
     // Burst lengths have a geometric distribution. There are about packets · mean / burst bursts.
     let length = burst * (1.0 - 1.0 / burst).sqrt() / (packets * mean / burst).sqrt();
     (share, length)
-}
-
-fn check_near(what: String, unit: &'static str, set: f64, measured: f64, tolerance: f64) -> Check {
-    Check {
-        ok: (measured - set).abs() <= tolerance,
-        what,
-        unit,
-        set,
-        measured,
-        tolerance,
-    }
-}
-
-fn check_exact(what: &str, unit: &'static str, set: i64, measured: i64) -> Check {
-    check_near(what.to_owned(), unit, set as f64, measured as f64, 0.0)
-}
-
-/// A quantile of sorted values. NaN without values, which fails every check.
-fn quantile(sorted: &[f64], share: f64) -> f64 {
-    let index = (sorted.len() as f64 * share) as usize;
-    let last = sorted.len().saturating_sub(1);
-    sorted.get(index.min(last)).copied().unwrap_or(f64::NAN)
 }
 
 fn report(checks: &[Check], ok: bool, format: Format) -> Outcome {

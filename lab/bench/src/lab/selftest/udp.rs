@@ -40,6 +40,18 @@ pub struct Plan {
     pub batch: usize,
 }
 
+impl Plan {
+    /// Without batches.
+    pub fn new(packets: usize, every: Duration, bytes: usize) -> Plan {
+        Plan {
+            packets,
+            every,
+            bytes,
+            batch: 1,
+        }
+    }
+}
+
 /// The result of a stream.
 #[derive(Debug)]
 pub struct Stream {
@@ -254,12 +266,7 @@ mod tests {
     #[test]
     fn losses_order_and_rate_of_a_stream_are_computed() {
         let at = |ms: u64| Time::from_micros(ms * 1_000);
-        let plan = Plan {
-            packets: 6,
-            every: Duration::from_millis(1),
-            bytes: 992,
-            batch: 1,
-        };
+        let plan = Plan::new(6, Duration::from_millis(1), 992);
         let stream = Stream {
             plan,
             sent: (0..6).map(at).collect(),
