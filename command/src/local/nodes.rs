@@ -4,7 +4,6 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use hyper::Method;
-use longspan_proto::ids::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::time::{Instant, sleep, timeout};
@@ -40,8 +39,8 @@ pub struct Nodes(Arc<Mutex<Inner>>);
 #[derive(Debug, Default)]
 struct Inner {
     children: Vec<Child>,
-    /// Nodes that were asked to stop: their end is not reported.
-    expected: BTreeSet<NodeId>,
+    /// The ids of processes that were asked to stop: their end is not reported.
+    expected: BTreeSet<u32>,
     stopping: bool,
     /// See [`Nodes::report_as_up`].
     command: Option<String>,
@@ -91,7 +90,7 @@ impl Nodes {
     pub async fn kill(&self, id: &str) -> Outcome {
         let child = self.running(id)?;
         if self.lock().command.is_none() {
-            self.lock().expected.insert(child.spec.id.clone());
+            self.lock().expected.insert(child.pid);
         }
         child.kill();
         child.ended().await;
@@ -113,7 +112,7 @@ impl Nodes {
     /// Stops a node if it runs, and starts it again.
     pub async fn respawn(&self, id: &str) -> Outcome {
         let child = self.find(id)?;
-        self.lock().expected.insert(child.spec.id.clone());
+        self.lock().expected.insert(child.pid);
         child.stop();
         if timeout(STOP_TIMEOUTS[0].1, child.ended()).await.is_err() {
             child.kill();
@@ -179,7 +178,7 @@ impl Nodes {
     pub fn spawn(&self, spec: Spec) -> Outcome {
         let child = Child::spawn(spec)?;
         let mut inner = self.lock();
-        inner.expected.remove(&child.spec.id);
+        inner.expected.remove(&child.pid);
         inner
             .children
             .retain(|other| other.spec.id != child.spec.id);
@@ -194,7 +193,7 @@ impl Nodes {
             return;
         };
         let (inner, id) = (inner.lock(), &child.spec.id);
-        if inner.stopping || inner.expected.contains(id) {
+        if inner.stopping || inner.expected.contains(&pid) {
             return;
         }
         match &inner.command {
