@@ -13,7 +13,9 @@ mod janus;
 mod media;
 mod viewer;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+#[cfg(feature = "peers")]
+use std::sync::Arc;
+use std::{path::PathBuf, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use longspan_command::{Failure, Outcome, Role, open_files};
