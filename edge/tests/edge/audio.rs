@@ -2,20 +2,30 @@
 
 use std::{path::Path, time::Duration};
 
-use longspan_tests::{TIMEOUT, eventually, within};
 use longspan_access::auth::Verb;
 use longspan_edge::Limits;
-use longspan_media::{AudioCodec, Codec, Content, Kind, Packet, Sample, flv::{Demuxer, Loop}};
-use longspan_proto::{ids::{Generation, Room, RoomName, Stream, Tenant, Track, TrackId}, wire::Start};
+use longspan_media::{
+    AudioCodec, Codec, Content, Kind, Packet, Sample,
+    flv::{Demuxer, Loop},
+};
+use longspan_proto::{
+    ids::{Generation, Room, RoomName, Stream, Tenant, Track, TrackId},
+    wire::Start,
+};
 use longspan_relay::{forward::LocalEvent, node::Subscription};
 use longspan_rooms::{Permit, Protocol};
 use longspan_streams::publish::{Options, Publisher};
+use longspan_tests::{TIMEOUT, eventually, within};
 use opus::{Application, Channels, Decoder as OpusDecoder, Encoder as OpusEncoder};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{backbone::Backbone, client::{LESSON, get, get_once_there, publish, run, spawn}, webrtc::offer};
+use super::{
+    backbone::Backbone,
+    client::{LESSON, get, get_once_there, publish, run, spawn},
+    webrtc::offer,
+};
 
 /// The type of FLV tags with video.
 const VIDEO: u8 = 9;

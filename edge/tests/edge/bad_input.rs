@@ -4,9 +4,16 @@ use std::time::Duration;
 
 use longspan_edge::{BindError, Config, Edge, Limits, auth};
 use serde_json::json;
-use tokio::{io::{AsyncReadExt, AsyncWriteExt}, net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
 
-use super::{backbone::{Backbone, CLOSE_DEADLINE, node_config}, client::{get, get_once_there, last_words, packets, publish, request}};
+use super::{
+    backbone::{Backbone, CLOSE_DEADLINE, node_config},
+    client::{get, get_once_there, last_words, packets, publish, request},
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http_errors_name_the_reason() {

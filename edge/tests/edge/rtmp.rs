@@ -3,9 +3,10 @@
 use bytes::Bytes;
 pub use longspan_media::flv::tag_type::{AUDIO, SCRIPT as DATA, VIDEO};
 use longspan_rtmp::client::Connection;
-use tokio::{net::TcpStream, time::timeout};
+use longspan_tests::within;
+use tokio::net::TcpStream;
 
-use super::backbone::{Backbone, PATIENCE};
+use super::backbone::Backbone;
 
 pub struct Client(Connection<TcpStream>);
 
@@ -24,8 +25,8 @@ impl Client {
 
     /// The code and the description of the next `onStatus`.
     pub async fn status(&mut self) -> (String, String) {
-        let status = timeout(PATIENCE, self.0.status()).await;
-        let status = status.expect("a status in time").unwrap();
+        let status = within("a status", self.0.status()).await;
+        let status = status.unwrap();
         (status.code, status.description)
     }
 }

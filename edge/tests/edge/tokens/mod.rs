@@ -6,16 +6,14 @@ mod school;
 
 use futures_util::future::join_all;
 use longspan_edge::Limits;
+use longspan_tests::TIMEOUT;
 
 use self::{
     request::Form,
     routes::{Kind, Route},
     school::{School, State},
 };
-use super::{
-    backbone::PATIENCE,
-    client::{get, get_once_there, publish},
-};
+use super::client::{get, get_once_there, publish};
 
 /// The status with the error's slug, and a part of its message. `None`: the request passes.
 fn refusal(kind: Kind, state: State) -> Option<(&'static str, &'static str)> {
@@ -111,7 +109,7 @@ async fn nothing_is_forwarded_to_the_controller_before_the_bans_have_arrived() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_waits_for_the_state_of_its_room_is_checked_against_it() {
     let mut limits = Limits::default();
-    limits.streams.room_wait = PATIENCE;
+    limits.streams.room_wait = TIMEOUT;
     let school = School::start(limits).await;
     school.edge.controller.withhold_rooms();
     let token = State::Banned.token();

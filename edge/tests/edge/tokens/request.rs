@@ -10,6 +10,7 @@ use hyper::{
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use longspan_clock::unix_seconds;
 use longspan_proto::deck;
+use longspan_tests::TIMEOUT;
 use serde_json::{Value, json};
 use tokio::{net::TcpStream, time::timeout};
 
@@ -18,7 +19,6 @@ use super::{
     school::{School, State},
 };
 use crate::{
-    backbone::PATIENCE,
     bundle::offer,
     client::{LESSON, post, run},
     secure::connect,
@@ -85,7 +85,7 @@ impl School {
         let request = request
             .uri(format!("https://localhost{path}"))
             .header("content-type", content_type);
-        let response = timeout(PATIENCE, self.http(request.body(body).unwrap())).await;
+        let response = timeout(TIMEOUT, self.http(request.body(body).unwrap())).await;
         describe(route, response.expect(route.path).expect(route.path)).await
     }
 
@@ -113,7 +113,7 @@ impl School {
     fn refresh(&self, token: &str) -> String {
         let ticket = json!({"token": token, "began": unix_seconds() - 60}).to_string();
         let steering = &self.edge.edge.streams().rooms.steering;
-        steering.seal_session(ticket, PATIENCE).unwrap()
+        steering.seal_session(ticket, TIMEOUT).unwrap()
     }
 
     async fn http(&self, request: Request<String>) -> hyper::Result<Response<Incoming>> {

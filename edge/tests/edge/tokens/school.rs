@@ -13,10 +13,11 @@ use longspan_proto::{
     user_token::LEEWAY,
 };
 use longspan_rooms::Room;
+use longspan_tests::TIMEOUT;
 use serde_json::json;
 
 use crate::{
-    backbone::{Backbone, PATIENCE, auth_config},
+    backbone::{Backbone, auth_config},
     client::{SECRET, claims, sign},
     secure::{Identity, edge_with, identity},
 };
@@ -157,7 +158,7 @@ impl School {
             control: Some(control(&[State::BannedAtOtherTenant])),
             ..RoomState::default()
         }));
-        room.known(PATIENCE).await.expect("the room's state");
+        room.known(TIMEOUT).await.expect("the room's state");
         // Restrictions are sorted by identity.
         controller.send_control(control(&[State::Banned, State::Muted, State::Removed]));
         room
