@@ -1,7 +1,10 @@
 //! Sets the CDNs of tenants and rooms. The controller never contacts one.
 
 use longspan_api as api;
-use longspan_core::state::cdns::{Cdn, Scope};
+use longspan_core::state::{
+    cdns::{Cdn, Scope},
+    query,
+};
 use longspan_store::{Author, Collection, Resource};
 
 use crate::{Error, context::Context, tenants::Tenants};
@@ -57,7 +60,7 @@ impl Cdns {
         let view = self
             .cx
             .backbone
-            .inspect(move |state| state.cdn_view(&scope, &cdn));
+            .inspect(move |state| query::cdn_view(state, &scope, &cdn));
         view.await
     }
 }

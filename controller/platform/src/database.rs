@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, DatabaseRequest, DatabaseState, LimitUsage};
 use longspan_clock::unix_ms;
+use longspan_core::state::query;
 use longspan_proto::{features::HISTORY, ids::NodeId, text::hex, time::Utc};
 use longspan_store::{
     self as store, Author, Resource,
@@ -70,7 +71,7 @@ impl Database {
     async fn older_controller(&self) -> Result<Option<NodeId>, Error> {
         self.cx
             .backbone
-            .inspect(|state| state.controller_without(HISTORY))
+            .inspect(|state| query::controller_without(state, HISTORY))
             .await
     }
 

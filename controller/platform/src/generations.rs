@@ -6,6 +6,7 @@ use std::time::Duration;
 use longspan_clock::unix_seconds;
 use longspan_core::state::{
     key::Key,
+    query,
     resource::{GenerationFloor, Issued},
 };
 use longspan_store::{BULK, Collection, Compare, Entry, Order, ROOT, Txn, Write, decode};
@@ -73,7 +74,7 @@ async fn sweep(cx: &Context, floor: &Collection<GenerationFloor>) -> Result<(), 
 async fn unused(cx: &Context, entries: Vec<Entry>) -> Result<Vec<(Entry, Issued)>, Error> {
     let now_s = unix_seconds();
     let unused = cx.backbone.inspect(move |state| {
-        let is_supported = state.lacks_scheduling().is_none();
+        let is_supported = query::lacks_scheduling(state).is_none();
         let entries = entries.into_iter().filter(|_| is_supported);
         let unused = entries.filter_map(|entry| {
             let Key::Generation(room, _) = Key::parse(&entry.key)? else {
@@ -82,7 +83,7 @@ async fn unused(cx: &Context, entries: Vec<Entry>) -> Result<Vec<(Entry, Issued)
             let issued: Issued = decode(&entry.value)?;
             // The HLS base is the time of the claim, or later.
             let is_old = issued.hls_base.saturating_add(MIN_AGE_S) < now_s;
-            (is_old && state.is_forgotten(&room)).then_some((entry, issued))
+            (is_old && query::is_forgotten(state, &room)).then_some((entry, issued))
         });
         unused.collect()
     });

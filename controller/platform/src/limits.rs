@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use longspan_api::LimitUsage;
-use longspan_core::state::State;
+use longspan_core::state::query;
 use metrics::{describe_gauge, gauge};
 use tokio::time::sleep;
 
@@ -40,7 +40,7 @@ impl Services {
     pub async fn limits(&self) -> Result<Vec<LimitUsage>, Error> {
         let mut all = self.cx.leader.limits().await?;
         all.extend(self.database.limits().await?);
-        all.extend(self.cx.backbone.inspect(State::view_limits).await?);
+        all.extend(self.cx.backbone.inspect(query::view_limits).await?);
         all.extend(self.board.limits());
         all.sort_by(|a, b| b.ratio().total_cmp(&a.ratio()));
         Ok(all)

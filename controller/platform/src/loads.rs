@@ -19,7 +19,7 @@ use longspan_proto::{
 use tokio::time::sleep;
 
 use crate::context::Context;
-use longspan_core::state::{LoadedEdge, State};
+use longspan_core::state::{LoadedEdge, query};
 
 /// An edge gets at most one message in this time, and none while nothing changes. Changes follow the edges' [`Pace`].
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -161,7 +161,7 @@ pub(crate) async fn share(cx: &Context) {
         sleep(INTERVAL).await;
         let reported = cx
             .backbone
-            .inspect(State::edge_loads)
+            .inspect(query::edge_loads)
             .await
             .unwrap_or_default();
         if key.is_none() && !reported.is_empty() {

@@ -4,8 +4,9 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::{Bytes, BytesMut};
 use ciborium::Value as Cbor;
 use longspan_api::{MessageSent, Page, RoomMessage, RoomMessages, RoomState};
+use longspan_core::state::query;
 use longspan_proto::{
-    control::{GroupReply, HistoryPage, StatePage, answer::Reply, group_query::Request, query},
+    control::{self, GroupReply, HistoryPage, StatePage, answer::Reply, group_query::Request},
     ids::{RoomName, SessionId},
     wire::envelope::{Class, Envelope, MAX_BODY},
 };
@@ -79,9 +80,9 @@ impl RoomLogs {
         let name = room.clone();
         let edges = self
             .backbone
-            .inspect(move |state| state.edges_of(&name))
+            .inspect(move |state| query::edges_of(state, &name))
             .await?;
-        let request = query::Request::Direct(envelope);
+        let request = control::query::Request::Direct(envelope);
         let (replies, applied) = self.backbone.broadcast(edges, request).await;
         let connections = replies.iter().map(|(_, reply)| match reply {
             Reply::Connections(count) => *count,

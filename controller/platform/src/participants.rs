@@ -7,7 +7,7 @@ use std::{
 
 use longspan_api::{self as api, Page, TenantUsage};
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, controls::CountedRoom};
+use longspan_core::state::query::{self, CountedRoom};
 use longspan_proto::{
     control::{ParticipantsQuery, RoomUsage, Usage, UsageQuery, answer::Reply, query::Request},
     ids::{NodeId, RoomName, Tenant},
@@ -111,10 +111,12 @@ impl Participants {
         limit: usize,
     ) -> Result<api::Participants, Error> {
         let name = room.clone();
-        let known = self
-            .cx
-            .backbone
-            .inspect(move |state| (state.edges_of(&name), state.restrictions(&name)));
+        let known = self.cx.backbone.inspect(move |state| {
+            (
+                query::edges_of(state, &name),
+                query::restrictions(state, &name),
+            )
+        });
         let (edges, restrictions) = known.await?;
         let request = Request::Participants(ParticipantsQuery {
             tenant: room.tenant.to_string(),
@@ -172,7 +174,7 @@ impl Participants {
         let (usage, edges) = self
             .cx
             .backbone
-            .inspect(move |state| state.tenant_usage(&name))
+            .inspect(move |state| query::tenant_usage(state, &name))
             .await?;
         let reports = self
             .reports(edges.into_iter().map(|it| (it, None)).collect())
@@ -208,7 +210,7 @@ impl Participants {
             let rooms = self
                 .cx
                 .backbone
-                .inspect(State::counted_rooms)
+                .inspect(query::counted_rooms)
                 .await
                 .unwrap_or_default();
             let edges = elsewhere(&rooms, &reports);

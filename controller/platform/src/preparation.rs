@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream};
 use longspan_clock::unix_ms;
-use longspan_core::state::{key::GroupId, prepared::Prepared};
+use longspan_core::state::{key::GroupId, prepared::Prepared, query};
 use longspan_proto::{control::group_query::Request, ids::RoomName};
 use tokio::time::{Instant, sleep};
 
@@ -30,10 +30,10 @@ impl RoomLogs {
     pub(crate) async fn prepare(&self, room: &RoomName) -> Result<(), Error> {
         let name = room.clone();
         let needed = self.backbone.inspect(move |state| {
-            let supported = state.check_scheduling("messages before the first join");
+            let supported = query::check_scheduling(state, "messages before the first join");
             // With older nodes, an existing log works as it always has.
-            let is_skipped = supported.is_err() && state.group_of_room(&name).is_some();
-            let prepared = state.preparation(&name).filter(|_| !is_skipped);
+            let is_skipped = supported.is_err() && query::group_of_room(state, &name).is_some();
+            let prepared = query::preparation(state, &name).filter(|_| !is_skipped);
             prepared.map(|prepared| supported.map(|()| prepared))
         });
         let Some(prepared) = needed.await?.transpose()? else {
@@ -96,11 +96,11 @@ impl RoomLogs {
         };
         let rooms = self.backbone.inspect(move |state| {
             // An older relay would halt at the command.
-            let is_supported = state.lacks_scheduling().is_none();
+            let is_supported = query::lacks_scheduling(state).is_none();
             let stored = stored.into_iter().filter(|_| is_supported);
             let rooms = stored.map(|(name, prepared)| PreparedRoom {
-                group: state.group_of_room(&name),
-                awaits_class: state.awaits_class(&name, &prepared),
+                group: query::group_of_room(state, &name),
+                awaits_class: query::awaits_class(state, &name, &prepared),
                 name,
                 prepared,
             });

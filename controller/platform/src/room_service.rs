@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, dangerous};
 use longspan_clock::unix_ms;
-use longspan_core::state::controls::resource::Control;
+use longspan_core::state::{controls::resource::Control, query};
 use longspan_proto::{
     control::{ListedRoom, RoomServiceReply, RoomServiceRequest},
     ids::{RoomName, Tenant},
@@ -319,14 +319,17 @@ impl Services {
             .cx
             .backbone
             .inspect(move |state| match names.is_empty() {
-                true => state.view_rooms_page(Some(&own), None, usize::MAX),
+                true => query::view_rooms_page(state, Some(&own), None, usize::MAX),
                 false => {
                     let rooms = names.iter().filter_map(|name| name.parse().ok());
                     let view = |room| {
-                        state.view_room(&RoomName {
-                            tenant: own.clone(),
-                            room,
-                        })
+                        query::view_room(
+                            state,
+                            &RoomName {
+                                tenant: own.clone(),
+                                room,
+                            },
+                        )
                     };
                     rooms.filter_map(view).collect()
                 }

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use longspan_api::{Applied, Permissions};
 use longspan_clock::unix_ms;
 use longspan_core::state::{
-    State,
     controls::resource::{Control, Restriction, Stop},
+    query,
 };
 use longspan_proto::{
     control::query::Request,
@@ -296,7 +296,7 @@ impl Rooms {
     pub(crate) async fn record_use(&self) {
         loop {
             sleep(USE_INTERVAL).await;
-            let due = self.cx.backbone.inspect(State::rooms_with_use_due).await;
+            let due = self.cx.backbone.inspect(query::rooms_with_use_due).await;
             for rooms in due.unwrap_or_default().chunks(BULK) {
                 let set =
                     |control: &mut Control| control.used_ms = control.is_created().then(unix_ms);
@@ -360,7 +360,7 @@ impl Rooms {
         self.cx.change_state(plan).await?;
         let (backbone, name) = (&self.cx.backbone, room.clone());
         let (confirm, edges) = backbone
-            .inspect(move |state| state.confirmation(&name))
+            .inspect(move |state| query::confirmation(state, &name))
             .await?;
         Ok(backbone.broadcast(edges, Request::Confirm(confirm)).await.1)
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use longspan_api as api;
+use longspan_core::state::query;
 use longspan_proto::{
     control::{answer::Reply, query::Request},
     ids::NodeId,
@@ -44,7 +45,7 @@ impl Backbone {
         filter: &Filter,
         take: impl FnMut(&NodeId, Row) + Send,
     ) -> Result<Vec<Coverage>, Error> {
-        let nodes = self.inspect(|state| state.view_nodes()).await?;
+        let nodes = self.inspect(query::view_nodes).await?;
         let nodes = nodes.into_iter().map(|it| it.info).collect();
         Ok(self.gather_records_of(nodes, filter, take).await)
     }

@@ -1,7 +1,7 @@
 //! Deletes a tenant with what it owns. Each kind of resource names its own tenant, so nothing here lists them.
 
 use longspan_api::Erased;
-use longspan_core::state::{State, controls::resource::Control};
+use longspan_core::state::{State, controls::resource::Control, query};
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{Author, BULK, Resource, Revision, Txn};
 
@@ -24,8 +24,12 @@ pub async fn remove(
     }
     tenants.get(tenant).await?;
     let name = tenant.clone();
-    let used = (cx.backbone)
-        .inspect(move |state| (state.edges_of_tenant(&name), state.rooms_in_use(&name)));
+    let used = (cx.backbone).inspect(move |state| {
+        (
+            query::edges_of_tenant(state, &name),
+            query::rooms_in_use(state, &name),
+        )
+    });
     let (edges, rooms) = used.await?;
     // Their certificates would open a later tenant of the same name.
     if let Some(edge) = edges.first() {
@@ -103,7 +107,7 @@ async fn remove_owned(
     let last = cx.leader.remove_owned(tenant, kept, author).await?;
     let action = format!("removed with the tenant {tenant}");
     let tenant = tenant.clone();
-    let plan = move |state: &State| state.plan_policy_removal(&tenant);
+    let plan = move |state: &State| query::plan_policy_removal(state, &tenant);
     remove_policies(cx, plan, author, &action).await?;
     Ok(last)
 }

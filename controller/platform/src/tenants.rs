@@ -2,7 +2,7 @@
 
 use longspan_api::{self as api, Quotas};
 use longspan_clock::unix_ms;
-use longspan_core::state::{DefaultPolicyRequest, controls::resource, key::Key};
+use longspan_core::state::{DefaultPolicyRequest, controls::resource, key::Key, query};
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{Author, Collection, Transaction, Txn, Write, encode};
 
@@ -94,7 +94,7 @@ impl Tenants {
     async fn check_name_is_free(&self, tenant: &Tenant) -> Result<(), Error> {
         self.erasures.check_tenant_is_erased(tenant).await?;
         let name = tenant.clone();
-        let orphaned = (self.cx.backbone).inspect(move |state| state.orphaned_room(&name));
+        let orphaned = (self.cx.backbone).inspect(move |state| query::orphaned_room(state, &name));
         match orphaned.await? {
             None => Ok(()),
             Some(RoomName { room, .. }) => Err(Error::Refused(format!(
@@ -123,7 +123,7 @@ impl Tenants {
             let planned = self
                 .cx
                 .backbone
-                .inspect(move |state| state.plan_default_policy(&request));
+                .inspect(move |state| query::plan_default_policy(state, &request));
             let (policy, condition) = planned.await??;
             // Its policy class is new, or unused and about to be deleted.
             if let Some((paths, condition)) = policy.paths.as_ref().zip(condition) {

@@ -10,7 +10,7 @@ use super::{
 };
 use longspan_core::state::{
     CallId, ClaimError, CloseReason, Conn, Event, Granted, Input, Output, StoreCall, StoreReply,
-    key::Key,
+    key::Key, query,
 };
 use longspan_store::{Compare, Error, Store, Transaction, Txn, Write, era};
 
@@ -98,7 +98,7 @@ impl Term<'_> {
                     tracing::info!(%why, "session closed");
                 }
                 _ => {
-                    let node = self.state.node_of(conn).map(tracing::field::display);
+                    let node = query::node_of(&self.state, conn).map(tracing::field::display);
                     tracing::warn!(node, %why, "session closed");
                 }
             }
@@ -136,7 +136,7 @@ impl Term<'_> {
     fn event(&mut self, event: &Event) {
         events::publish(&self.driver.backbone.events, event);
         if let Event::TablesPushed { .. } = event {
-            metrics::gauge!("longspan_route_epoch").set(self.state.version().n as f64);
+            metrics::gauge!("longspan_route_epoch").set(query::version(&self.state).n as f64);
         }
         if events::is_audited_observation(event) {
             if self.audit.len() >= AUDIT_QUEUE {
@@ -167,7 +167,7 @@ impl Term<'_> {
     }
 
     pub(super) fn set_gauges(&self) {
-        let counts = self.state.counts();
+        let counts = query::counts(&self.state);
         for (role, count) in ["relay", "edge"].into_iter().zip(counts.nodes) {
             metrics::gauge!("longspan_nodes", "role" => role).set(count as f64);
         }
@@ -178,7 +178,7 @@ impl Term<'_> {
         metrics::gauge!("longspan_placement_groups_reduced").set((reduced + stopped) as f64);
         metrics::gauge!("longspan_placement_groups_stopped").set(stopped as f64);
         metrics::gauge!("longspan_store_up").set(f64::from(u8::from(counts.store_up)));
-        let has_lost = self.state.view_store_loss().is_some();
+        let has_lost = query::view_store_loss(&self.state).is_some();
         metrics::gauge!("longspan_store_loss_unaccepted").set(u8::from(has_lost));
     }
 }

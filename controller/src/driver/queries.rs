@@ -7,11 +7,11 @@ use longspan_proto::{
 };
 
 use super::term::Term;
-use longspan_core::state::Conn;
+use longspan_core::state::{Conn, query};
 
 impl Term<'_> {
     pub(super) fn query(&mut self, node: &NodeId, request: Request, reply: Replier) {
-        let conn = match self.state.conn_for_queries(node) {
+        let conn = match query::conn_for_queries(&self.state, node) {
             Ok(conn) => conn,
             Err(why) => return drop(reply.send(Err(why.into()))),
         };

@@ -33,7 +33,7 @@ use super::{
 use longspan_clock::unix_ms;
 use longspan_core::state::{
     CallId, ClaimError, Computation, Conn, Granted, Input, MoveStarted, NodeMessage, Now,
-    RequestError, RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key,
+    RequestError, RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key, query,
 };
 use longspan_store::{Error, LeaseId, Revision, Store, Txn, Watch};
 
@@ -392,7 +392,8 @@ impl Term<'_> {
                 if reply.send(Ok(conn)).is_err() {
                     return;
                 }
-                to.pushes.resume(|it| self.state.recent_directory(it));
+                to.pushes
+                    .resume(|it| query::recent_directory(&self.state, it));
                 self.sessions.insert(conn, to);
                 self.input(Input::Joined {
                     conn,
@@ -461,7 +462,7 @@ impl Term<'_> {
                 self.query(&node, *request, reply)
             }
             Message::Platform(Request::UserKeys(keys)) => self.input(Input::UserKeys(keys)),
-            Message::Platform(Request::InspectRoutes(read)) if self.state.is_computing() => {
+            Message::Platform(Request::InspectRoutes(read)) if query::is_computing(&self.state) => {
                 self.views.push(read)
             }
             Message::Platform(Request::Inspect(read) | Request::InspectRoutes(read)) => {

@@ -21,7 +21,7 @@ use super::{Candidate, Driver, Handle, Leadership, Message, Session, election, p
 use crate::tests::test_etcd;
 use longspan_core::{
     limits::Limits,
-    state::{Caller, Claim, Join, key::Key, resource},
+    state::{Caller, Claim, Join, key::Key, query, resource},
 };
 use longspan_store::{
     Error, LeaseId, Order, Revision, Snapshot, Store, Txn, Watch, Write, embedded::Embedded,
@@ -222,11 +222,11 @@ async fn leads_without_losing_the_election(store: Arc<dyn Store>) {
         .unwrap()
         .unwrap();
     let led = begun.elapsed();
-    let first = handle.inspect(|state| state.version().election).await;
+    let first = handle.inspect(|state| query::version(state).election).await;
     let answered = begun.elapsed();
     // Longer than the lease's TTL.
     tokio::time::sleep(Limits::default().election_ttl.mul_f64(1.5)).await;
-    let now = handle.inspect(|state| state.version().election).await;
+    let now = handle.inspect(|state| query::version(state).election).await;
     println!(
         "{} rooms: it leads after {led:?}, answers after {answered:?}",
         rooms()

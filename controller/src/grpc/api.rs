@@ -5,6 +5,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use longspan_core::parse;
+use longspan_core::state::query;
 use longspan_proto::{
     control::{
         ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest, FoundRecordings,
@@ -49,8 +50,8 @@ impl Service {
         let certificates = request.peer_certs();
         let peer = certificate::identify(certificates.as_deref().map(Vec::as_slice), &edge, None)?;
         let id = edge.clone();
-        let has_session =
-            self.inspect(move |state| peer.is_some_and(|it| state.has_session(&id, it.key)));
+        let has_session = self
+            .inspect(move |state| peer.is_some_and(|it| query::has_session(state, &id, it.key)));
         match has_session.await? {
             true => Ok(edge),
             false => Err(Status::unavailable("unknown session; join first")),
@@ -91,7 +92,7 @@ impl Service {
         let room = parse::room("control", &request.tenant, &request.room);
         let room = room.map_err(|why| rejected("bad_message", &why))?;
         let name = room.clone();
-        let serves = self.inspect(move |state| state.serves(&edge, request.session, &name));
+        let serves = self.inspect(move |state| query::serves(state, &edge, request.session, &name));
         if !serves.await? {
             return Err(Status::permission_denied(format!(
                 "this edge does not serve {room}"
@@ -216,7 +217,7 @@ impl Service {
         let _ = tokio::spawn(async move { services.keys.refresh_key_sets().await }).await;
         let keyring = self
             .handle
-            .inspect(move |state| state.keyring_of(&edge, session));
+            .inspect(move |state| query::keyring_of(state, &edge, session));
         let keyring = (keyring.await.flatten())
             .ok_or_else(|| Status::unavailable("unknown session; join first"))?;
         Ok(match certificate::tenant(&request)? {

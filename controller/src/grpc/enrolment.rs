@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::{certificate, services};
 use crate::driver::Handle;
 use longspan_clock::unix_ms;
-use longspan_core::state::State;
+use longspan_core::state::{State, query};
 use longspan_platform::{
     Services,
     enrolment::{self, Enrolled, Enrolment, Error},
@@ -52,7 +52,7 @@ impl Service {
             let lacking = self
                 .handle
                 .backbone
-                .inspect(State::lacks_tenant_edges)
+                .inspect(query::lacks_tenant_edges)
                 .await;
             request.tenant_edge_obstacle = lacking.unwrap_or_else(|why| Some(why.to_string()));
         }
@@ -63,8 +63,8 @@ impl Service {
             // The store may not know a node yet that has just joined.
             let find = move |state: &State| {
                 (
-                    state.is_connected(&name).then_some(name),
-                    state.awaits_nodes(),
+                    query::is_connected(state, &name).then_some(name),
+                    query::awaits_nodes(state),
                 )
             };
             match self.handle.inspect(find).await {

@@ -44,7 +44,7 @@ use admission::Gate;
 use longspan_clock::unix_ms;
 use longspan_core::{
     limits::Limits,
-    state::{Caller, ClaimError, CloseReason, Conn, NodeMessage, State},
+    state::{Caller, ClaimError, CloseReason, Conn, NodeMessage, State, query},
 };
 use longspan_platform::Services;
 pub use serve::{client_config, serve, server_config};
@@ -172,7 +172,7 @@ impl Nodes for Service {
         .map_err(|wait| retry_after(wait, "the leader is admitting other nodes"))?;
         let scope = peer.as_ref().and_then(|peer| peer.scope.clone());
         if let Some(scope) = &scope {
-            if let Some(why) = self.inspect(State::lacks_tenant_edges).await? {
+            if let Some(why) = self.inspect(query::lacks_tenant_edges).await? {
                 return Err(Status::failed_precondition(why));
             }
             join = confinement::join(scope, join);
@@ -333,7 +333,7 @@ impl Nodes for Service {
             ..PingReply::default()
         };
         if request.get_ref().with_relays {
-            let relays = self.handle.inspect(State::relays_for_nodes).await;
+            let relays = self.handle.inspect(query::relays_for_nodes).await;
             reply.relays = relays.unwrap_or_default();
             if certificate::tenant(&request)?.is_some() {
                 reply.relays = reply.relays.into_iter().map(confinement::node).collect();

@@ -1,6 +1,7 @@
 //! Checks the signatures of HS256 tokens for tenants' edges, which hold no secrets.
 
 use jsonwebtoken::{Algorithm, DecodingKey, crypto, dangerous};
+use longspan_core::state::query;
 use longspan_proto::{
     control::{UserKey, VerifyTokenReply, VerifyTokenRequest, user_key::Material},
     ids::Tenant,
@@ -25,7 +26,9 @@ impl Service {
             Status::permission_denied("the edge has auth.tenant, but its certificate has no tenant")
         })?;
         let name = tenant.clone();
-        let keys = self.inspect(move |state| state.keys_for(&name)).await?;
+        let keys = self
+            .inspect(move |state| query::keys_for(state, &name))
+            .await?;
         let keys = keys.ok_or_else(|| Status::unavailable("the keys have not been read yet"))?;
         match is_signed_for(&tenant, token, &keys) {
             true => Ok(VerifyTokenReply {}),

@@ -12,7 +12,10 @@ use super::{
     input::{Body, Query, parsed, within},
     page::{Paging, scope_key},
 };
-use longspan_core::state::cdns::{self, Scope};
+use longspan_core::state::{
+    cdns::{self, Scope},
+    query,
+};
 
 /// A path is used for a third of this. Viewers then renew about once a minute.
 const DEFAULT_TTL_S: f64 = 180.0;
@@ -31,7 +34,7 @@ pub async fn list_cdns(
     Query(query): Query<TenantQuery>,
 ) -> Reply<Vec<Cdn>> {
     let tenant = app.tenant_filter(query.tenant.as_deref())?;
-    let cdns = app.inspect(move |state| state.cdns(tenant.as_ref()));
+    let cdns = app.inspect(move |state| query::cdns(state, tenant.as_ref()));
     Ok(Json(
         paging.cut(cdns.await?, |cdn| scope_key(&cdn.tenant, &cdn.room)),
     ))
@@ -59,7 +62,8 @@ pub async fn set_cdn(app: Call, Body(body): Body<CdnRequest>) -> Reply<Cdn> {
         replay: !body.no_replay,
         expiry: {
             let scope = scope.clone();
-            app.inspect(move |state| state.cdn_expiry(&scope)).await?
+            app.inspect(move |state| query::cdn_expiry(state, &scope))
+                .await?
         },
     };
     let services = app.services()?;

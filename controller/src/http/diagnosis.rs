@@ -7,6 +7,7 @@ use longspan_api::{
     Diagnosis, Event, LinkHistory, LinkHistoryQuery, LinkPath, MissingRecords, RoomPath,
     TenantQuery, WhyQuery,
 };
+use longspan_core::state::query;
 use longspan_proto::{
     ids::{Net, NodeId},
     time::Utc,
@@ -178,11 +179,11 @@ pub async fn get_link_history(
     let net = query.net.as_deref().map_or(Ok(Net::internet()), parsed)?;
     let names = [path.from.clone(), path.to.clone()];
     let ends = app.inspect(move |state| {
-        let nodes = state.view_nodes();
+        let nodes = query::view_nodes(state);
         names.map(|name| {
             let node = nodes.iter().find(|it| *it.info.id == *name);
             node.map(|it| it.info.clone())
-                .ok_or_else(|| state.no_node(&name))
+                .ok_or_else(|| query::no_node(state, &name))
         })
     });
     let [from, to] = ends.await?;

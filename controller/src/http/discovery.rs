@@ -11,7 +11,7 @@ use tokio::{net::TcpStream, time::timeout};
 use super::{App, Failure, Reply, page::Paging};
 use crate::driver::Leadership;
 use longspan_clock::unix_ms;
-use longspan_core::state::{CONTROLLER_KEPT, key::Key, resource};
+use longspan_core::state::{CONTROLLER_KEPT, key::Key, query, resource};
 use longspan_platform::{enrolment::known_controllers, retention_clock};
 use longspan_store::ROOT;
 
@@ -138,7 +138,7 @@ fn has_address(url: &str) -> bool {
 /// The key for `after` is a relay's `id`.
 #[utoipa::path(get, path = "/addresses", params(PageQuery), responses((status = OK, body = Addresses)))]
 pub async fn list_addresses(app: State<App>, paging: Paging) -> Reply<Addresses> {
-    let nodes = app.inspect(|state| state.view_nodes()).await?.into_iter();
+    let nodes = app.inspect(query::view_nodes).await?.into_iter();
     let relays = nodes.filter(|node| node.info.role == Role::Relay);
     let relays = relays.map(|relay| RelayAddresses {
         id: relay.info.id.into(),

@@ -12,14 +12,14 @@ use super::{
     page::Paging,
 };
 use crate::driver::Message;
-use longspan_core::state::{MembershipAction, MembershipRequest, RequestError};
+use longspan_core::state::{MembershipAction, MembershipRequest, RequestError, query};
 
 /// List nodes, including those that are down
 ///
 /// The key for `after` is `id`.
 #[utoipa::path(get, path = "/nodes", params(PageQuery), responses((status = OK, body = Vec<Node>)))]
 pub async fn list_nodes(app: Call, paging: Paging) -> Reply<Vec<Node>> {
-    let mut nodes = app.inspect(|state| state.view_members()).await?;
+    let mut nodes = app.inspect(query::view_members).await?;
     nodes.iter_mut().for_each(|node| add_refusal(&app, node));
     Ok(Json(paging.cut(nodes, |node| node.info.id.to_string())))
 }
@@ -29,9 +29,9 @@ pub async fn list_nodes(app: Call, paging: Paging) -> Reply<Vec<Node>> {
 pub async fn get_node(app: Call, Path(node): Path<NodePath>) -> Reply<Node> {
     let id = node.id;
     let node = app.inspect(move |state| {
-        let mut nodes = state.view_members().into_iter();
+        let mut nodes = query::view_members(state).into_iter();
         let node = nodes.find(|node| *node.info.id == *id);
-        node.ok_or_else(|| state.no_node(&id))
+        node.ok_or_else(|| query::no_node(state, &id))
     });
     let mut node = node.await??;
     add_refusal(&app, &mut node);
@@ -103,7 +103,7 @@ async fn change(
     };
     let planned = request.clone();
     let impact = app
-        .inspect(move |state| state.membership_impact(&planned))
+        .inspect(move |state| query::membership_impact(state, &planned))
         .await??;
     let changed = !body.dry_run
         && app

@@ -4,7 +4,7 @@ use axum::Json;
 use longspan_api::{
     AcceptStoreRequest, Change, GroupPath, GroupRecovery, Outages, RecoverGroupRequest,
 };
-use longspan_core::state::{Recovered, RecoveryRequest, key::parse_generation};
+use longspan_core::state::{Recovered, RecoveryRequest, key::parse_generation, query};
 
 use super::{
     Failure, Reply,
@@ -17,8 +17,8 @@ use crate::driver::Message;
 #[utoipa::path(get, path = "/outages", responses((status = OK, body = Outages)))]
 pub async fn get_outages(app: Call) -> Reply<Outages> {
     let outages = app.inspect(|state| Outages {
-        partition: state.view_partition(),
-        store_loss: state.view_store_loss(),
+        partition: query::view_partition(state),
+        store_loss: query::view_store_loss(state),
     });
     Ok(Json(outages.await?))
 }
@@ -53,7 +53,7 @@ pub async fn recover_group(
         ))
     })?;
     let (plan, _) = app
-        .inspect(move |state| state.plan_recovery(group))
+        .inspect(move |state| query::plan_recovery(state, group))
         .await??;
     if !body.dry_run {
         recover(

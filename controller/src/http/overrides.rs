@@ -21,6 +21,7 @@ use longspan_core::state::{
     OverrideAction::{self, Clear, Set},
     OverrideRequest,
     key::{Link, Scope, Target},
+    query,
     resource::OverrideKind,
 };
 
@@ -50,7 +51,7 @@ type Outcome = Reply<OverrideResult>;
 #[utoipa::path(get, path = "/overrides", params(PageQuery), responses((status = OK, body = Vec<ListedOverride>)))]
 pub async fn list_overrides(app: Call, paging: Paging) -> Reply<Vec<ListedOverride>> {
     let overrides = app.inspect(|state| {
-        let overrides = state.overrides().map(|(target, set)| ListedOverride {
+        let overrides = query::overrides(state).map(|(target, set)| ListedOverride {
             target: target.to_string(),
             set: set.into(),
         });
@@ -84,9 +85,9 @@ pub async fn uncordon_node(app: Call, id: Path<ScopePath>, body: Body<NodeReques
     request_body = NodeRequest, responses((status = OK, body = OverrideResult)))]
 pub async fn drain_node(app: Call, id: Path<ScopePath>, body: Body<NodeRequest>) -> Outcome {
     if let (true, Scope::Node(id)) = (body.0.dry_run, parsed(&id.id)?) {
-        let plan = app.inspect_routes(move |state| match state.is_edge(&id) {
-            true => state.view_edge_drain(&id).map(OverrideResult::EdgeDrain),
-            false => state.view_drain(&id).map(OverrideResult::RelayDrain),
+        let plan = app.inspect_routes(move |state| match query::is_edge(state, &id) {
+            true => query::view_edge_drain(state, &id).map(OverrideResult::EdgeDrain),
+            false => query::view_drain(state, &id).map(OverrideResult::RelayDrain),
         });
         let mut plan = plan.await??;
         if let OverrideResult::EdgeDrain(plan) = &mut plan {
@@ -212,7 +213,7 @@ async fn link(
 ) -> Outcome {
     let ends = [parsed(&ends.from)?, parsed(&ends.to)?];
     let [from, to] = app
-        .inspect(|state| ends.map(|end| state.resolve(end)))
+        .inspect(|state| ends.map(|end| query::resolve(state, end)))
         .await?;
     let target = target(Link {
         from,
@@ -292,7 +293,7 @@ async fn await_links(app: &Call, request: &OverrideRequest) -> Result<(), Failur
     let deadline = Instant::now() + LINK_TIMEOUT;
     loop {
         let request = request.clone();
-        let lacks_link = app.inspect(move |state| state.lacks_link(&request));
+        let lacks_link = app.inspect(move |state| query::lacks_link(state, &request));
         if !lacks_link.await? || Instant::now() >= deadline {
             return Ok(());
         }
@@ -303,12 +304,12 @@ async fn await_links(app: &Call, request: &OverrideRequest) -> Result<(), Failur
 async fn submit(app: &Call, request: OverrideRequest, dry_run: bool) -> Outcome {
     await_links(app, &request).await?;
     if dry_run {
-        let preview = app.inspect_routes(move |state| state.preview_override(&request));
+        let preview = app.inspect_routes(move |state| query::preview_override(state, &request));
         return Ok(Json(OverrideResult::Preview(preview.await??)));
     }
     let (target, planned) = (request.subject(), request.clone());
     let impact = app
-        .inspect_routes(move |state| state.override_impact(&planned))
+        .inspect_routes(move |state| query::override_impact(state, &planned))
         .await?;
     let changed = app.request(|reply| Message::Override(request, reply));
     let changed = changed.await??;

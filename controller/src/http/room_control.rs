@@ -22,7 +22,7 @@ use super::{
     rooms::{is_from_app, policy_change, view_room},
 };
 use crate::driver::Message;
-use longspan_core::state::PolicyRequest;
+use longspan_core::state::{PolicyRequest, query};
 use longspan_platform::rooms::{CLOSED_FOR, MAX_METADATA, Moderation, STOPPED_FOR, Settings};
 use longspan_store::Author;
 
@@ -64,7 +64,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
                 "unknown transcoding {other:?}; expected one of: on_demand, always, off"
             )));
         }
-        Some(_) => app.inspect(|state| state.check_transcoding()).await??,
+        Some(_) => app.inspect(query::check_transcoding).await??,
         None => {}
     }
     if let Some(starts_ms) = body.starts_ms {
@@ -95,7 +95,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
     if services.prepare_class(&room, body.start_empty).await? {
         // The policy is only checked here: setting it may start a move of the log, which cannot be cleared meanwhile.
         if let Some(request) = request.clone() {
-            app.inspect(move |state| state.check_policy_request(&request))
+            app.inspect(move |state| query::check_policy_request(state, &request))
                 .await??;
         }
         unreached = services.clear_log(&room).await?;
@@ -125,7 +125,7 @@ async fn check_start(app: &Call, starts_ms: u64) -> Result<(), Failure> {
             Utc(starts_ms)
         )));
     }
-    let supported = app.inspect(|state| state.check_scheduling("start times"));
+    let supported = app.inspect(|state| query::check_scheduling(state, "start times"));
     Ok(supported.await??)
 }
 
@@ -151,7 +151,10 @@ async fn require_broadcast(
 ) -> Result<(), Failure> {
     let is_broadcast = match requested {
         Some(mode) => *mode == Mode::Broadcast,
-        None => app.inspect(move |state| state.is_broadcast(&room)).await?,
+        None => {
+            app.inspect(move |state| query::is_broadcast(state, &room))
+                .await?
+        }
     };
     let refusal =
         || Failure::bad("p2p requires the mode broadcast: it delays viewers by several seconds");
@@ -253,7 +256,9 @@ pub async fn list_restrictions(
     paging: Paging,
     NamedRoom(room): NamedRoom,
 ) -> Reply<Vec<Restriction>> {
-    let all = app.inspect(move |state| state.restrictions(&room)).await?;
+    let all = app
+        .inspect(move |state| query::restrictions(state, &room))
+        .await?;
     let all = all.into_iter().map(|it| Restriction {
         identity: it.identity,
         removed_ms: Some(it.removed_ms).filter(|ms| *ms > 0),

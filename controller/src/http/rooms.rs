@@ -21,7 +21,7 @@ use super::{
 };
 use crate::driver::Message;
 use longspan_core::state::{
-    MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation,
+    MoveRequest, MoveTarget, PathPolicyChange, PolicyRequest, key::parse_generation, query,
     resource::Scope,
 };
 
@@ -44,8 +44,9 @@ pub async fn list_rooms(
         None => app.room(&after, tenant.as_deref()),
     });
     let after = after.transpose()?;
-    let rooms =
-        app.inspect(move |state| state.view_rooms_page(tenant.as_ref(), after.as_ref(), limit));
+    let rooms = app.inspect(move |state| {
+        query::view_rooms_page(state, tenant.as_ref(), after.as_ref(), limit)
+    });
     rooms.await.map(Json)
 }
 
@@ -57,7 +58,9 @@ pub async fn get_room(app: Call, NamedRoom(name): NamedRoom) -> Reply<Room> {
 }
 
 pub(super) async fn view_room(app: &Call, name: RoomName) -> Result<Room, Failure> {
-    let room = app.inspect(move |state| state.view_room(&name).ok_or_else(|| state.no_room(&name)));
+    let room = app.inspect(move |state| {
+        query::view_room(state, &name).ok_or_else(|| query::no_room(state, &name))
+    });
     Ok(room.await??)
 }
 
@@ -68,7 +71,10 @@ pub async fn trace_room(app: Call, NamedRoom(name): NamedRoom) -> Reply<RoomTrac
     let room = name.clone();
     match app.request(|reply| Message::Trace(room, reply)).await? {
         Some(trace) => Ok(Json(trace)),
-        None => Err(app.inspect(move |state| state.no_room(&name)).await?.into()),
+        None => Err(app
+            .inspect(move |state| query::no_room(state, &name))
+            .await?
+            .into()),
     }
 }
 
@@ -77,7 +83,7 @@ pub async fn trace_room(app: Call, NamedRoom(name): NamedRoom) -> Reply<RoomTrac
 /// The key for `after` is `group`.
 #[utoipa::path(get, path = "/groups", params(PageQuery), responses((status = OK, body = Vec<Group>)))]
 pub async fn list_groups(app: Call, paging: Paging) -> Reply<Vec<Group>> {
-    let groups = app.inspect(|state| state.view_groups()).await?;
+    let groups = app.inspect(query::view_groups).await?;
     Ok(Json(paging.cut(groups, |group| group.group.clone())))
 }
 
@@ -123,7 +129,7 @@ pub async fn list_policies(
     Query(only): Query<TenantFilter>,
 ) -> Reply<Vec<RoomPolicy>> {
     let tenant = app.tenant_filter(only.tenant.as_deref())?;
-    let policies = app.inspect(move |state| state.view_policies(tenant.as_ref()));
+    let policies = app.inspect(move |state| query::view_policies(state, tenant.as_ref()));
     Ok(Json(paging.cut(policies.await?, |policy| {
         format!("{}/{}", policy.tenant, policy.room)
     })))
@@ -133,7 +139,7 @@ pub async fn list_policies(
 #[utoipa::path(get, path = "/rooms/{room}/policy", params(RoomPath, TenantQuery),
     responses((status = OK, body = RoomPolicy)))]
 pub async fn get_policy(app: Call, NamedRoom(name): NamedRoom) -> Reply<RoomPolicy> {
-    let policy = app.inspect(move |state| state.view_policy(&name));
+    let policy = app.inspect(move |state| query::view_policy(state, &name));
     Ok(Json(policy.await??))
 }
 
@@ -180,11 +186,11 @@ pub async fn set_policy(
     };
     let planned = request.clone();
     let impact = app
-        .inspect(move |state| state.policy_impact(&planned))
+        .inspect(move |state| query::policy_impact(state, &planned))
         .await??;
     let policy = match body.dry_run {
         true => {
-            app.inspect(move |state| state.view_policy(&request.room))
+            app.inspect(move |state| query::view_policy(state, &request.room))
                 .await??
         }
         false => {

@@ -14,14 +14,14 @@ use super::{
     input::{Query, parsed},
     page::Paging,
 };
-use longspan_core::state::RequestError;
+use longspan_core::state::{RequestError, query};
 
 /// List links, one entry per direction
 ///
 /// The key for `after` is `FROM/TO/NET`.
 #[utoipa::path(get, path = "/links", params(PageQuery), responses((status = OK, body = Vec<Link>)))]
 pub async fn list_links(app: Call, paging: Paging) -> Reply<Vec<Link>> {
-    let links = app.inspect(|state| state.view_links()).await?;
+    let links = app.inspect(query::view_links).await?;
     Ok(Json(paging.cut(links, |Link { link, .. }| {
         format!("{}/{}/{}", link.from, link.to, link.net)
     })))
@@ -33,10 +33,10 @@ pub async fn list_links(app: Call, paging: Paging) -> Reply<Vec<Link>> {
 pub async fn get_route_table(app: Call, Query(query): Query<TableQuery>) -> Reply<RouteTable> {
     let id: NodeId = parsed(&query.node)?;
     let table = app.inspect(move |state| {
-        let Some(table) = state.router().table(&id) else {
-            return Err(match state.knows(&id) {
+        let Some(table) = query::router(state).table(&id) else {
+            return Err(match query::knows(state, &id) {
                 true => Failure::not_found(format!("{id} has no route table yet")),
-                false => state.no_node(&id).into(),
+                false => query::no_node(state, &id).into(),
             });
         };
         let view = |path: &Path| TablePath {
@@ -48,7 +48,7 @@ pub async fn get_route_table(app: Call, Query(query): Query<TableQuery>) -> Repl
         let routes = routes.map(|(to, paths)| (to.to_string(), paths.iter().map(view).collect()));
         Ok(RouteTable {
             node: query.node,
-            version: state.view_version(),
+            version: query::view_version(state),
             routes: routes.collect(),
         })
     });
@@ -66,18 +66,23 @@ pub async fn explain_route(
     let name = app.room(&room, tenant.as_deref())?;
     let id: NodeId = parsed(&from)?;
     let explained = app.inspect_routes(move |state| {
-        let edge_in_region = || state.edge_in(&Region::new(&from).ok()?);
-        let Some(node) = state.knows(&id).then_some(id).or_else(edge_in_region) else {
+        let edge_in_region = || query::edge_in(state, &Region::new(&from).ok()?);
+        let Some(node) = query::knows(state, &id)
+            .then_some(id)
+            .or_else(edge_in_region)
+        else {
             return Err(RequestError::NotFound {
                 what: format!("{from} is neither a node nor a region with an edge"),
-                near: match state.no_node(&from) {
+                near: match query::no_node(state, &from) {
                     RequestError::NotFound { near, .. } => near,
                     _ => None,
                 },
             });
         };
-        let streams = state.view_explained(&name, &node);
-        let streams = streams.ok_or_else(|| state.no_room(&name))?.into_iter();
+        let streams = query::view_explained(state, &name, &node);
+        let streams = streams
+            .ok_or_else(|| query::no_room(state, &name))?
+            .into_iter();
         let streams = streams.map(|(stream, why)| StreamExplanation {
             stream: stream.into(),
             why,
@@ -96,15 +101,15 @@ pub async fn explain_route(
 #[utoipa::path(get, path = "/topology", responses((status = OK, body = Topology)))]
 pub async fn get_topology(app: Call) -> Reply<Topology> {
     let topology = app.inspect(|state| {
-        let routes = state.view_paths().map(|(from, paths)| {
+        let routes = query::view_paths(state).map(|(from, paths)| {
             let paths = paths.iter();
             let primary = paths.filter_map(|(to, paths)| Some((to.clone(), nodes(paths.first()?))));
             (from.clone(), primary.collect())
         });
         Topology {
-            version: state.view_version(),
-            nodes: state.view_nodes(),
-            links: state.view_links(),
+            version: query::view_version(state),
+            nodes: query::view_nodes(state),
+            links: query::view_links(state),
             routes: routes.collect(),
         }
     });

@@ -14,7 +14,7 @@ use super::{
     page::Paging,
     rooms::policy_change,
 };
-use longspan_core::state::DefaultPolicyRequest;
+use longspan_core::state::{DefaultPolicyRequest, query};
 
 const QUOTAS: [&str; 6] = [
     "rooms",
@@ -87,10 +87,10 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
         )));
     }
     if new.transcodes.is_some() {
-        app.inspect(|state| state.check_transcoding()).await??;
+        app.inspect(query::check_transcoding).await??;
     }
     if new.slides_mb.is_some() {
-        app.inspect(|state| state.check_slides("a quota of slides"))
+        app.inspect(|state| query::check_slides(state, "a quota of slides"))
             .await??;
     }
     let is_kept = |quota: &str| !unlimited.iter().any(|it| it == quota);
@@ -127,7 +127,7 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
     }
     let impact = match policy.clone() {
         Some(planned) => {
-            app.inspect(move |state| state.default_policy_impact(&planned))
+            app.inspect(move |state| query::default_policy_impact(state, &planned))
                 .await?
         }
         None => Ok(None),

@@ -26,7 +26,7 @@ use super::{
     page::Paging,
 };
 use longspan_clock::unix_ms;
-use longspan_core::state::State;
+use longspan_core::state::query;
 use longspan_platform::enrolment::{Error, NewToken, resource::Kind};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(3_600);
@@ -153,7 +153,7 @@ async fn kind(app: &Call, role: Role, body: &JoinTokenRequest) -> Result<Kind, F
     });
     let serves = serves.collect::<Result<_, _>>()?;
     app.services()?.tenants.get(&tenant).await?;
-    if let Some(why) = app.inspect(State::lacks_tenant_edges).await? {
+    if let Some(why) = app.inspect(query::lacks_tenant_edges).await? {
         return Err(Failure::conflict(ErrorCode::Refused, why));
     }
     let tenant = tenant.to_string();

@@ -9,6 +9,7 @@ use std::{
 };
 
 use longspan_api::ApiRole;
+use longspan_core::state::query;
 use longspan_platform::Services;
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{Author, BULK, Store, Txn, Write, embedded::Embedded};
@@ -242,12 +243,12 @@ async fn resources_of_version_1_open() {
     };
     let control = running
         .handle
-        .inspect(move |state| state.room_control(&room))
+        .inspect(move |state| query::room_control(state, &room))
         .await
         .unwrap();
     let cdns = running
         .handle
-        .inspect(|state| state.cdns(None))
+        .inspect(|state| query::cdns(state, None))
         .await
         .unwrap();
     let cdns: Vec<_> = cdns.iter().map(|it| (it.url.is_some(), it.above)).collect();

@@ -7,12 +7,16 @@ use std::{
 
 use longspan_api::{EdgeTrace, RoomTrace, StreamTrace, TracedPath, Verdict};
 use longspan_proto::{
-    control::{self, ToNode, to_node},
+    control::{self, to_node},
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
 };
+use longspan_routing::Router;
 
-use super::{Now, Output, RequestId, State, TracedTrack};
+use super::{
+    Output, RequestId, TracedTrack, context::Context, groups::Groups, nodes::Nodes,
+    policies::Policies, rooms::Rooms, store::Store,
+};
 
 /// How long edges have to answer. The farthest answers within half a second; one that does not answer is
 /// shown as silent.
@@ -20,7 +24,19 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Traces under way.
 #[derive(Debug, Default)]
-pub(super) struct Traces(BTreeMap<RequestId, Trace>);
+pub(crate) struct Traces(BTreeMap<RequestId, Trace>);
+
+/// [`Traces`] during a change, with the parts that it reads.
+pub(crate) struct TracesMut<'a> {
+    pub traces: &'a mut Traces,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub groups: &'a Groups,
+    pub policies: &'a Policies,
+    pub router: &'a Router,
+}
 
 #[derive(Debug)]
 struct Trace {
@@ -38,11 +54,11 @@ impl Traces {
     }
 }
 
-impl State {
+impl TracesMut<'_> {
     /// Asks the room's edges. The operator is answered when all have reported, or after [`TIMEOUT`].
-    pub(super) fn trace(&mut self, now: Now, id: RequestId, name: RoomName) {
+    pub fn begin(&mut self, id: RequestId, name: RoomName) {
         let Some(room) = self.rooms.get(&name) else {
-            self.outputs.push_back(Output::AnswerTrace(id, None));
+            self.cx.output(Output::AnswerTrace(id, None));
             return;
         };
         let edges = room.edges.keys().filter_map(|edge| {
@@ -50,7 +66,7 @@ impl State {
             Some((edge.clone(), conn))
         });
         let mut edges: Vec<_> = edges.collect();
-        if self.traces.0.len() >= self.limits.traces {
+        if self.traces.0.len() >= self.cx.limits.traces {
             edges.clear();
         }
         for (_, conn) in &edges {
@@ -59,22 +75,20 @@ impl State {
                 tenant: name.tenant.to_string(),
                 room: name.room.to_string(),
             };
-            let message = Some(to_node::Message::Trace(trace));
-            self.outputs
-                .push_back(Output::Push(*conn, ToNode { message }));
+            self.cx.push(*conn, to_node::Message::Trace(trace));
         }
         let trace = Trace {
             room: name,
             awaited: edges.into_iter().map(|(edge, _)| edge).collect(),
             answers: BTreeMap::new(),
-            deadline: now.time + TIMEOUT,
+            deadline: self.cx.now.time + TIMEOUT,
         };
         self.traces.0.insert(id, trace);
         self.answer_trace(id);
     }
 
     /// An edge has answered.
-    pub(super) fn traced(&mut self, edge: &NodeId, id: RequestId, tracks: Vec<TracedTrack>) {
+    pub fn traced(&mut self, edge: &NodeId, id: RequestId, tracks: Vec<TracedTrack>) {
         if let Some(trace) = self.traces.0.get_mut(&id)
             && trace.awaited.remove(edge)
         {
@@ -84,9 +98,9 @@ impl State {
     }
 
     /// Answers traces whose deadline has passed.
-    pub(super) fn end_traces(&mut self, now: Now) {
+    pub fn end_overdue(&mut self) {
         let traces = self.traces.0.iter_mut();
-        let expired = traces.filter(|(_, trace)| trace.deadline <= now.time);
+        let expired = traces.filter(|(_, trace)| trace.deadline <= self.cx.now.time);
         let expired: Vec<RequestId> = expired
             .map(|(id, trace)| {
                 trace.awaited.clear();
@@ -108,7 +122,7 @@ impl State {
             return;
         };
         let answer = self.room_trace(&trace.room, &trace.answers).map(Box::new);
-        self.outputs.push_back(Output::AnswerTrace(id, answer));
+        self.cx.output(Output::AnswerTrace(id, answer));
     }
 
     fn room_trace(
@@ -119,17 +133,26 @@ impl State {
         let room = self.rooms.get(name)?;
         let published = room.streams.iter().map(|(stream, published)| {
             let resource = &published.resource;
-            let class = self.stream_class(name, resource);
+            let class = self.policies.stream_class(
+                self.store,
+                self.nodes,
+                self.rooms,
+                self.groups,
+                name,
+                resource,
+            );
             (stream.clone(), &resource.origin, resource.generation, class)
         });
-        let leader = room.group.and_then(|group| self.group_leader(group));
+        let leader = room
+            .group
+            .and_then(|group| self.groups.leader(self.nodes, group));
         let messages = leader.map(|(leader, term)| (Stream::room(), leader, term, 0));
         let streams = published
             .chain(messages)
             .map(|(stream, origin, generation, class)| {
                 let edges = room.edges.keys().filter(|edge| *edge != origin);
                 let edges = edges.map(|edge| {
-                    let table = self.path(class, edge, origin);
+                    let table = self.nodes.path(self.router, class, edge, origin);
                     let answer = answers.get(edge);
                     let actual = answer.map(|tracks| paths(tracks, &stream, generation));
                     EdgeTrace {
@@ -140,7 +163,7 @@ impl State {
                             class,
                             edge,
                             origin,
-                            &self.attached(origin),
+                            &self.nodes.attached(self.router, origin),
                         ),
                         actual: actual.unwrap_or_default(),
                     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, key::GroupId};
+use longspan_core::state::{State, key::GroupId, query};
 use longspan_proto::{
     control::{JournalPage, group_query::Request},
     ids::RoomName,
@@ -177,7 +177,7 @@ impl Classes {
         let allowed = self
             .cx
             .backbone
-            .inspect(move |state| state.journal_countries(&name, group))
+            .inspect(move |state| query::journal_countries(state, &name, group))
             .await?;
         let setting = self.cx.archive.setting().read().await?;
         let stated = setting
@@ -253,7 +253,7 @@ impl Classes {
         let (room, id) = (class.name(), class.id());
         let name = room.clone();
         let is_used = move |state: &State| {
-            let activity = state.room_activity(&name);
+            let activity = query::room_activity(state, &name);
             activity.has_sessions || activity.is_uncertain
         };
         let is_newest = self.running(&room).as_ref() == Some(&id);

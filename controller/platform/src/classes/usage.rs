@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration}
 
 use longspan_api::ClassUsage;
 use longspan_clock::unix_ms;
-use longspan_core::state::State;
+use longspan_core::state::query;
 use longspan_store::BULK;
 use longspan_telemetry::{Filter, INTERVAL, Kind, usage};
 use tokio::time::sleep;
@@ -84,7 +84,7 @@ impl Classes {
             ..Filter::default()
         };
         let (backbone, mut sums) = (&self.cx.backbone, vec![Amounts::default(); classes.len()]);
-        let (prices, mut has_lost) = (backbone.inspect(State::router_overrides).await?, false);
+        let (prices, mut has_lost) = (backbone.inspect(query::router_overrides).await?, false);
         let gathered = backbone.gather_records(&filter, |node, record| {
             let Some(row) = usage::row(&record) else {
                 return has_lost = true;

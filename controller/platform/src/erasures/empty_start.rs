@@ -2,7 +2,7 @@
 
 use longspan_api::{ErasureKind, UnreachedEdge};
 use longspan_clock::unix_ms;
-use longspan_core::state::key::GroupId;
+use longspan_core::state::{key::GroupId, query};
 use longspan_proto::{
     control::{self, Erasures, query::Request},
     ids::RoomName,
@@ -20,7 +20,7 @@ impl Services {
         start_empty: Option<bool>,
     ) -> Result<bool, Error> {
         let name = room.clone();
-        let group = (self.cx.backbone).inspect(move |state| state.group_of_room(&name));
+        let group = (self.cx.backbone).inspect(move |state| query::group_of_room(state, &name));
         let group = group.await?;
         self.check_room_is_erased(room, group).await?;
         let start_empty = match (start_empty, self.tenants.get(&room.tenant).await) {
@@ -67,8 +67,12 @@ impl Services {
             return Ok(Vec::new());
         };
         let name = room.clone();
-        let known = (self.cx.backbone)
-            .inspect(move |state| (state.obstacle_to_clearing(&name), state.edges_of(&name)));
+        let known = (self.cx.backbone).inspect(move |state| {
+            (
+                query::obstacle_to_clearing(state, &name),
+                query::edges_of(state, &name),
+            )
+        });
         let (obstacle, edges) = known.await?;
         if let Some(why) = obstacle {
             return Err(Error::Refused(format!(

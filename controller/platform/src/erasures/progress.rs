@@ -9,6 +9,7 @@ use longspan_core::state::{
     State,
     erasures::{TargetNode, Targets},
     key::GroupId,
+    query,
 };
 use longspan_proto::{
     control::{self, Erased, Erasures, GroupErasure, group_query, query::Request},
@@ -127,7 +128,7 @@ impl Services {
     }
 
     async fn attempt(&self, attempts: &mut [Attempt]) -> Result<(), Error> {
-        let targets = self.cx.backbone.inspect(State::erasure_targets).await?;
+        let targets = self.cx.backbone.inspect(query::erasure_targets).await?;
         let at_groups = attempts
             .iter_mut()
             .filter(|attempt| attempt.erasure.awaits_groups());
@@ -280,7 +281,12 @@ impl Services {
         {
             let scope = erasure.scope.clone();
             let plan = move |state: &State| {
-                state.plan_policy_erasure(&scope.tenant, scope.room.as_ref(), scope.before_ms)
+                query::plan_policy_erasure(
+                    state,
+                    &scope.tenant,
+                    scope.room.as_ref(),
+                    scope.before_ms,
+                )
             };
             let author = self.cx.author(&format!("erasure {id}"));
             remove_policies(&self.cx, plan, &author, "removed").await?;

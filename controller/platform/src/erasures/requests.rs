@@ -1,7 +1,7 @@
 //! Removes rooms and erases participants. [`tenant_removal`](crate::tenant_removal) removes tenants.
 
 use longspan_api::Erased;
-use longspan_core::state::controls::resource::Control;
+use longspan_core::state::{controls::resource::Control, query};
 use longspan_proto::ids::{Room, RoomName, Tenant};
 use longspan_store::{Author, Resource};
 
@@ -16,7 +16,8 @@ impl Services {
         // First, so that a refused request leaves the room as it is.
         let reservation = self.erasures.reserve(scope()).await?;
         let name = room.clone();
-        let is_known = (self.cx.backbone).inspect(move |state| state.view_room(&name).is_some());
+        let is_known =
+            (self.cx.backbone).inspect(move |state| query::view_room(state, &name).is_some());
         let unreached = match is_known.await? {
             true => self.rooms.end(room, CLOSED_FOR, author).await?.unreached,
             false => Vec::new(),

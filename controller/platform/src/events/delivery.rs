@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, future::join_all, stream};
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, controls::resource::Control, key::GroupId};
+use longspan_core::state::{controls::resource::Control, key::GroupId, query};
 use longspan_proto::{
     control::{
         JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor, group_query::Request,
@@ -62,7 +62,7 @@ impl RoomLogs {
     /// The deliveries that are due, those of the oldest events first.
     async fn poll_journals(&self) -> Vec<Backlog> {
         sleep(POLL_INTERVAL).await;
-        let groups = self.backbone.inspect(State::groups_with_journals).await;
+        let groups = self.backbone.inspect(query::groups_with_journals).await;
         let (groups, mut polls) = (groups.unwrap_or_default(), Vec::new());
         sleep(POLL_INTERVAL * (groups.len().saturating_sub(1) / GROUPS_PER_INTERVAL) as u32).await;
         for group in groups {
@@ -99,7 +99,7 @@ impl RoomLogs {
         let room = room.clone();
         self.cx
             .backbone
-            .inspect(move |state| state.is_unheard(&room))
+            .inspect(move |state| query::is_unheard(state, &room))
             .await
     }
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use longspan_api::{self as api, Page};
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, key::GroupId, prepared::Prepared};
+use longspan_core::state::{key::GroupId, prepared::Prepared, query};
 use longspan_proto::{
     control::{
-        Attendee, GroupQuery, GroupReply, JournalPage, answer::Reply, group_query::Request, query,
+        self, Attendee, GroupQuery, GroupReply, JournalPage, answer::Reply, group_query::Request,
     },
     ids::RoomName,
 };
@@ -80,8 +80,8 @@ impl RoomLogs {
         loop {
             let name = room.clone();
             let found = self.backbone.inspect(move |state| {
-                let group = state.group_of_room(&name)?;
-                Some((group, state.group_leader(group).is_some()))
+                let group = query::group_of_room(state, &name)?;
+                Some((group, query::group_leader(state, group).is_some()))
             });
             let found = found.await?;
             if checks == LEADER_CHECKS || !matches!(found, Some((_, false))) {
@@ -103,11 +103,11 @@ impl RoomLogs {
         let _permit = QUERIES.acquire().await;
         let leader = self
             .backbone
-            .inspect(move |state| Some(state.group_leader(group)?.0.clone()));
+            .inspect(move |state| Some(query::group_leader(state, group)?.0.clone()));
         let leader = leader
             .await?
             .ok_or_else(|| unavailable("it has no leader"))?;
-        let query = query::Request::Group(GroupQuery {
+        let query = control::query::Request::Group(GroupQuery {
             group: group.0,
             tenant: room.map(|it| it.tenant.to_string()).unwrap_or_default(),
             room: room.map(|it| it.room.to_string()).unwrap_or_default(),
@@ -128,7 +128,7 @@ impl RoomLogs {
         page: JournalPage,
     ) -> Result<Vec<(GroupId, GroupReply)>, Error> {
         let own = self.group_of(room).await?;
-        let groups = self.backbone.inspect(State::groups_with_journals).await?;
+        let groups = self.backbone.inspect(query::groups_with_journals).await?;
         let is_known = self.rooms.control(room).await?.is_some();
         let mut queries = Vec::new();
         for group in &groups {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use longspan_api::LimitUsage;
-use longspan_core::state::{Conn, jobs::JobEdge};
+use longspan_core::state::{Conn, jobs::JobEdge, query};
 use longspan_proto::{
     control::{Job, Jobs, answer::Reply, job::Task, query::Request},
     ids::NodeId,
@@ -60,7 +60,7 @@ impl Board {
             let board = self.clone();
             let is_complete = backbone.inspect(move |state| {
                 let edges = &board.0.lock().edges;
-                state.job_processes().all(|(id, boot)| {
+                query::job_processes(state).all(|(id, boot)| {
                     let known = edges.get(id).filter(|edge| edge.info.boot == boot);
                     known.is_some_and(|edge| edge.report.is_some() || edge.is_lost)
                 })

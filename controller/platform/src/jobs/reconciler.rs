@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use longspan_api::RoomEvent;
-use longspan_core::state::{State, jobs::RoomActivity};
+use longspan_core::state::{State, jobs::RoomActivity, query};
 use longspan_proto::{
     control::Job,
     ids::{NodeId, RoomName},
@@ -83,7 +83,7 @@ pub trait Feature: Sync {
 pub struct Round {
     /// This controller has just been elected, and edges may not have reached it yet.
     pub is_new_leader: bool,
-    /// See [`State::down_edges`].
+    /// See [`query::down_edges`].
     pub down: Arc<BTreeSet<NodeId>>,
     /// Present if the feature [has secrets](Feature::has_secrets).
     pub cipher: Option<Cipher>,
@@ -133,7 +133,7 @@ impl Reconciler<'_> {
     /// Returns whether a feature is busy. An edge stops every job that it is not sent, so nothing is sent unless all
     /// are known.
     async fn round(&self, is_new_leader: bool) -> Result<bool, Error> {
-        let look = |state: &State| (state.job_edges(), Arc::new(state.down_edges()));
+        let look = |state: &State| (query::job_edges(state), Arc::new(query::down_edges(state)));
         let (edges, down) = self.cx.backbone.inspect(look).await?;
         self.board.set_edges(edges);
         let (mut wanted, mut is_any_busy) = (BTreeMap::<_, Vec<_>>::new(), false);
@@ -237,7 +237,7 @@ async fn take_steps<F: Feature>(
         let with_room = |work: Arc<F::Work>| {
             let room = work
                 .is_due(state)
-                .then(|| state.room_activity(&Work::room(&*work)));
+                .then(|| query::room_activity(state, &Work::room(&*work)));
             (work, room)
         };
         working.into_iter().map(with_room).collect::<Vec<_>>()

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use longspan_api::Applied;
 use longspan_clock::unix_ms;
-use longspan_core::state::{Keys, State};
+use longspan_core::state::{Keys, query};
 use longspan_proto::{
     control::{Confirm, Keyring, UserKey, UserKeys, query::Request, user_key},
     text::hex,
@@ -124,7 +124,7 @@ impl SigningKeys {
         self.publish().await?;
         let (backbone, confirm) = (&self.cx.backbone, Request::Confirm(Confirm::default()));
         Ok(backbone
-            .broadcast(backbone.inspect(State::edges).await?, confirm)
+            .broadcast(backbone.inspect(query::edges).await?, confirm)
             .await
             .1)
     }

@@ -20,7 +20,7 @@ use std::{
 
 use longspan_api::{Applied, KeyKind, NewSigningKey, SigningKey};
 use longspan_clock::unix_ms;
-use longspan_core::state::State;
+use longspan_core::state::query;
 use longspan_proto::{ids::Tenant, text::hex};
 use longspan_store::{Author, Collection, Limit, Resource, Transaction};
 use serde::{Deserialize, Serialize};
@@ -367,7 +367,7 @@ impl SigningKeys {
         author: &Author,
     ) -> Result<Applied, Error> {
         self.tenants.get(tenant).await?;
-        let older = self.cx.backbone.inspect(State::older_edges).await?;
+        let older = self.cx.backbone.inspect(query::older_edges).await?;
         if !force && !older.is_empty() {
             return Err(Error::Refused(format!(
                 "these edges cannot enforce a binding, and would refuse the key's tokens: {}; upgrade them, or use force",

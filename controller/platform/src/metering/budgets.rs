@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longspan_api::{BudgetState, NetSpending, Spending, TariffRequest};
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, Tariff};
+use longspan_core::state::{State, Tariff, query};
 use longspan_proto::{features::TARIFFS, ids::Net};
 use longspan_store::{Author, Resource, Transaction};
 use longspan_telemetry::usage::HOUR_MS;
@@ -75,7 +75,13 @@ impl Drop for Budgets {
 impl Metering {
     /// The tariffs, and what the month has cost.
     pub async fn spending(&self) -> Result<Spending, Error> {
-        let read = |it: &State| (it.tariffs(), it.router_overrides(), it.linked_regions());
+        let read = |it: &State| {
+            (
+                query::tariffs(it),
+                query::router_overrides(it),
+                query::linked_regions(it),
+            )
+        };
         let (tariffs, prices, linked) = self.cx.backbone.inspect(read).await?;
         self.with_account(|it| it.spending(&tariffs, &prices, &linked))
             .await
@@ -90,9 +96,9 @@ impl Metering {
     ) -> Result<NetSpending, Error> {
         let read = |it: &State| {
             (
-                it.tariffs(),
-                it.linked_regions(),
-                it.controller_without(TARIFFS),
+                query::tariffs(it),
+                query::linked_regions(it),
+                query::controller_without(it, TARIFFS),
             )
         };
         let (tariffs, linked, old_controller) = self.cx.backbone.inspect(read).await?;
@@ -158,7 +164,7 @@ impl Metering {
 
     /// Compares the spending with the budgets, after usage has been collected.
     pub(super) async fn review_budgets(&self, budgets: &mut Budgets) -> Result<(), Error> {
-        let tariffs = self.cx.backbone.inspect(State::tariffs).await?;
+        let tariffs = self.cx.backbone.inspect(query::tariffs).await?;
         let is_removed = |net: &String, _: &mut _| !tariffs.keys().any(|it| it.as_str() == net);
         drop(Budgets(budgets.0.extract_if(.., is_removed).collect()));
         for (net, tariff) in &tariffs {

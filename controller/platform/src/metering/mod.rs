@@ -22,7 +22,7 @@ use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 use futures_util::{StreamExt, stream};
 use longspan_api as api;
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, Tariff};
+use longspan_core::state::{Tariff, query};
 use longspan_proto::{
     control::{BacklogQuery, answer::Reply, query::Request},
     features::{HISTORY, USAGE},
@@ -130,7 +130,7 @@ impl Metering {
 
     /// Adds a page of each node's backlog to the totals. Returns whether any has more.
     async fn collect_usage(&self) -> Result<bool, Error> {
-        let mut nodes = self.cx.backbone.inspect(|state| state.view_nodes()).await?;
+        let mut nodes = self.cx.backbone.inspect(query::view_nodes).await?;
         nodes.retain(|node| why_uncollected(node).is_none());
         let (counted, _) = self.ledger.counted().await?;
         let queries = nodes
@@ -138,7 +138,7 @@ impl Metering {
             .map(|it| self.backlog(it.info.id, &counted));
         let pages = stream::iter(queries.collect::<Vec<_>>()).buffer_unordered(CONCURRENT);
         let pages: Vec<_> = pages.collect().await;
-        let prices = self.cx.backbone.inspect(State::router_overrides).await?;
+        let prices = self.cx.backbone.inspect(query::router_overrides).await?;
         let (now_ms, mut has_more) = (unix_ms(), false);
         let mut hours = BTreeMap::<u64, Vec<_>>::new();
         for page in pages.into_iter().flatten() {
@@ -186,7 +186,7 @@ impl Metering {
                 let older = self
                     .cx
                     .backbone
-                    .inspect(|state| state.controller_without(HISTORY));
+                    .inspect(|state| query::controller_without(state, HISTORY));
                 match setting {
                     None => self.old_days.take_back(&self.ledger).await?,
                     Some(setting) if setting.is_returning => {}

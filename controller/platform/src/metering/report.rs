@@ -16,7 +16,7 @@ use super::{
 };
 use crate::Error;
 use longspan_clock::unix_ms;
-use longspan_core::state::State;
+use longspan_core::state::query;
 
 /// Reports that are computed at once; further ones wait. Each may hold a month's totals in memory.
 static REPORTS: Semaphore = Semaphore::const_new(2);
@@ -58,7 +58,7 @@ impl Metering {
         };
         let totals = self.old_days.totals(&self.ledger, own, now_ms).await?;
         let elapsed_ms = period.end.min(now_ms).saturating_sub(period.start);
-        let mut nodes = self.cx.backbone.inspect(|state| state.view_nodes()).await?;
+        let mut nodes = self.cx.backbone.inspect(query::view_nodes).await?;
         nodes.retain(|_| period.end + usage::MAX_AGE_MS > now_ms);
         let incomplete = nodes.iter().filter_map(|node| {
             Some(IncompleteNode {
@@ -89,7 +89,7 @@ impl Metering {
             tenant: tenant.map(Tenant::to_string).unwrap_or_default(),
             ..Filter::default()
         };
-        let prices = self.cx.backbone.inspect(State::router_overrides).await?;
+        let prices = self.cx.backbone.inspect(query::router_overrides).await?;
         let (mut rooms, mut incomplete) = (BTreeMap::<_, Amounts>::new(), BTreeMap::new());
         let erased = self.erasures.erased_rooms().await?;
         let lost = || "it has lost records".to_owned();

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use longspan_api as api;
 use longspan_clock::unix_ms;
-use longspan_core::state::jobs::RoomActivity;
+use longspan_core::state::{jobs::RoomActivity, query};
 use longspan_proto::{
     control::{
         self, DecksReply, DeleteDeck, Job, StoredRecording, decks_request::Action, job::Task,
@@ -208,7 +208,7 @@ impl Decks {
             return Err(Error::Invalid("the deck's ID or title is invalid".into()));
         }
         cx.backbone
-            .inspect(|state| state.check_slides("slides"))
+            .inspect(|state| query::check_slides(state, "slides"))
             .await??;
         let (activity, max_bytes) = (
             self.0.settled_activity(room).await?,

@@ -7,7 +7,7 @@ use std::{
 
 use longspan_api::{self as api, ExportState, RecordingState, RoomEventType};
 use longspan_clock::unix_ms;
-use longspan_core::state::jobs::RoomActivity;
+use longspan_core::state::{jobs::RoomActivity, query};
 use longspan_proto::{
     control::{Bucket, Job, JobStatus, StoredExport, StoredRecording, job::Task},
     features::SLIDES,
@@ -234,7 +234,7 @@ impl Recordings {
         author: &Author,
     ) -> Result<api::Recording, Error> {
         (self.cx.backbone)
-            .inspect(|state| state.check_slides("exports"))
+            .inspect(|state| query::check_slides(state, "exports"))
             .await??;
         let found = self.find(id, tenant).await?;
         let is_due = |recording: &Recording| {

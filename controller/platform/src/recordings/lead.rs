@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::{FutureExt, StreamExt, stream};
 use longspan_api::{RecordingState, RoomEvent, RoomEventType};
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, jobs::RoomActivity};
+use longspan_core::state::{State, jobs::RoomActivity, query};
 use longspan_proto::{
     control::Job,
     ids::{NodeId, RoomName},
@@ -109,7 +109,7 @@ impl Feature for Recordings {
         if self.policies.view()?.count(None) == 0 {
             return Ok(false);
         }
-        let published = |state: &State| Vec::from_iter(state.published_rooms().cloned());
+        let published = |state: &State| Vec::from_iter(query::published_rooms(state).cloned());
         let mut due = self.cx.backbone.inspect(published).await?;
         {
             let (all, policies) = (self.all.view()?, self.policies.view()?);
@@ -241,7 +241,8 @@ impl Recordings {
             return Ok(());
         }
         let due = self.cx.backbone.inspect(move |state| {
-            displaced.retain(|ended| ended.needs_successor(&state.room_activity(&ended.name())));
+            displaced
+                .retain(|ended| ended.needs_successor(&query::room_activity(state, &ended.name())));
             displaced
         });
         let starts = stream::iter(due.await?).for_each_concurrent(STARTS, |ended| async move {

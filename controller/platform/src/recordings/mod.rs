@@ -32,7 +32,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, Page};
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, jobs::RoomActivity};
+use longspan_core::state::{jobs::RoomActivity, query};
 use longspan_proto::{
     ids::{NodeId, RoomName, Tenant},
     text::hex,
@@ -149,7 +149,7 @@ impl Recordings {
         let name = room.clone();
         self.cx
             .backbone
-            .inspect(move |state| state.room_activity(&name))
+            .inspect(move |state| query::room_activity(state, &name))
             .await
     }
 
@@ -161,7 +161,7 @@ impl Recordings {
 
     /// Fails while a node runs a release without format 2.
     async fn require_packs(&self, what: &str) -> Result<(), Error> {
-        match self.cx.backbone.inspect(State::node_without_packs).await? {
+        match self.cx.backbone.inspect(query::node_without_packs).await? {
             Some(node) => Err(Error::Refused(format!(
                 "{what} needs a newer release on {node}"
             ))),
@@ -238,7 +238,7 @@ impl Recordings {
             .map(|recording| recording.name())
             .collect();
         let rooms = (self.cx.backbone).inspect(move |state| {
-            Vec::from_iter(names.iter().map(|name| state.room_activity(name)))
+            Vec::from_iter(names.iter().map(|name| query::room_activity(state, name)))
         });
         let (rooms, mut cipher) = (rooms.await?, None);
         if self.has_secrets()? {
@@ -287,7 +287,7 @@ impl Recordings {
         let is_packed = self
             .cx
             .backbone
-            .inspect(State::node_without_packs)
+            .inspect(query::node_without_packs)
             .await?
             .is_none();
         let started = self.cx.change_state(|tx| {

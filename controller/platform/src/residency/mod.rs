@@ -3,6 +3,7 @@
 mod trail;
 
 use longspan_api::{DataKind, ResidencyAudit};
+use longspan_core::state::query;
 use longspan_proto::ids::RoomName;
 use longspan_telemetry::{Filter, Kind};
 
@@ -59,7 +60,7 @@ pub async fn audit(
     }
     let name = room.clone();
     let policy = backbone
-        .inspect(move |state| state.requested_policy(&name))
+        .inspect(move |state| query::requested_policy(state, &name))
         .await?;
     Ok(trail.finish(room, policy, &nodes))
 }
@@ -80,7 +81,7 @@ async fn add_stored(
     for relay in services
         .cx
         .backbone
-        .inspect(move |state| state.log_replicas(&name))
+        .inspect(move |state| query::log_replicas(state, &name))
         .await?
     {
         trail.add_place(&relay, None, DataKind::Log, now);

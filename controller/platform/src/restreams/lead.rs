@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use longspan_api::{RestreamState, RoomEvent};
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, jobs::RoomActivity};
+use longspan_core::state::{State, jobs::RoomActivity, query};
 use longspan_proto::{
     control::{self, Job, job::Task},
     ids::{NodeId, RoomName},
@@ -37,7 +37,7 @@ impl Work for Restream {
     }
 
     fn is_due(&self, state: &State) -> bool {
-        self.is_running() || state.is_published(&self.name(), &self.stream)
+        self.is_running() || query::is_published(state, &self.name(), &self.stream)
     }
 
     fn events(&self) -> Vec<(RoomEvent, &[String])> {

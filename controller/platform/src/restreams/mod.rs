@@ -10,7 +10,7 @@ mod tests;
 
 use longspan_api as api;
 use longspan_clock::unix_ms;
-use longspan_core::state::State;
+use longspan_core::state::{State, query};
 use longspan_proto::{
     destination::Destination,
     ids::{RoomName, Stream, Tenant},
@@ -83,7 +83,7 @@ impl Restreams {
         let audio = audio.filter(|audio| *audio != stream);
         if audio.is_some() {
             (self.cx.backbone)
-                .inspect(|state| state.check_slides("the audio of another stream"))
+                .inspect(|state| query::check_slides(state, "the audio of another stream"))
                 .await??;
         }
         let near = self.locate(&room, near).await?;
@@ -187,10 +187,9 @@ impl Restreams {
             (None, None) => return Ok(near),
         };
         let name = room.clone();
-        let known = self
-            .cx
-            .backbone
-            .inspect(move |state: &State| (state.job_edges(), state.room_activity(&name)));
+        let known = self.cx.backbone.inspect(move |state: &State| {
+            (query::job_edges(state), query::room_activity(state, &name))
+        });
         let (edges, activity) = known.await?;
         let mut there = edges.into_iter().filter(|it| near.has(it)).peekable();
         if there.peek().is_none() {

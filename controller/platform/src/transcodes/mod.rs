@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use longspan_core::state::State;
+use longspan_core::state::{State, query};
 use longspan_proto::{
     control::TranscodesReply,
     ids::{NodeId, Tenant},
@@ -54,7 +54,7 @@ impl Transcodes {
         let names = BTreeSet::from_iter(demands.iter().map(|demand| demand.room.clone()));
         let rooms = self.cx.backbone.inspect(|state: &State| {
             BTreeMap::from_iter(names.into_iter().map(|name| {
-                let room = state.room_activity(&name);
+                let room = query::room_activity(state, &name);
                 (name, room)
             }))
         });

@@ -7,6 +7,7 @@ use http::{Request, header};
 use jsonwebtoken::{EncodingKey, Header};
 use longspan_api::{RoomEvent, RoomEventType};
 use longspan_clock::unix_seconds;
+use longspan_core::state::query;
 use longspan_proto::{features::LIVEKIT, ids::Tenant, livekit::room_sid};
 use serde_json::{Value, json};
 
@@ -26,7 +27,7 @@ impl Webhooks {
         let older = self
             .cx
             .backbone
-            .inspect(|state| state.controller_without(LIVEKIT));
+            .inspect(|state| query::controller_without(state, LIVEKIT));
         if let Some(older) = older.await? {
             let why = format!("{older} does not support LiveKit's webhooks; upgrade or remove it");
             return Err(Error::Refused(why));

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use longspan_core::state::query;
 use longspan_proto::{features::HISTORY, ids::Tenant};
 use longspan_store::Resource;
 use serde::{Deserialize, Serialize};
@@ -50,7 +51,7 @@ impl Webhooks {
     /// Whether every controller reads encrypted URLs.
     pub(super) async fn seals_urls(&self) -> Result<bool, Error> {
         let backbone = &self.cx.backbone;
-        let older = backbone.inspect(|state| state.controller_without(HISTORY));
+        let older = backbone.inspect(|state| query::controller_without(state, HISTORY));
         Ok(older.await?.is_none())
     }
 

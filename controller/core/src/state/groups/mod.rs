@@ -4,37 +4,43 @@
 //! which restore a store that has lost some.
 //!
 //! * here: resources, from and to the store. `reconcile`: changes of members, new groups.
-//! * `room_placement`: which group a room is placed in. `push`: what relays and rooms are sent.
-//! * `view`: what operators see.
+//! * `room_placement`: which group a room is placed in. `members`: what relays report.
 
-mod drain;
-mod push;
-mod reconcile;
-mod recovery;
+pub(super) mod members;
+pub(super) mod pool;
+pub(super) mod reconcile;
 mod room_placement;
-mod view;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     time::Duration,
 };
 
+use longspan_api::GroupRecovery;
 use longspan_proto::{
-    ids::{NodeId, Region, Tenant},
+    ids::{NodeId, Region, RoomName, Tenant},
+    share::{self, Tally},
     time::Time,
     wire::Role,
 };
+use longspan_routing::Router;
+use longspan_store::Error;
 use longspan_topology::ring::Ring;
 
+use self::pool::Pool;
 use super::{
-    Event, GroupStatus, HeldGroup, Now, State,
+    Event, HeldGroup, RecoveryRequest, RequestId,
     calls::{GroupsChange, Initiator},
-    commit::Change,
+    context::{Context, schedule},
     key::{GroupId, Key},
-    pool::Pool,
+    nodes::Nodes,
+    overrides::Overrides,
+    policies::Policies,
     resource,
+    rooms::Rooms,
+    store::{Store, commit::Change},
 };
-use longspan_store::Error;
+use crate::limits::Limits;
 
 /// Events are gathered for this long before groups are reconciled: a relay that dies changes dozens of
 /// groups at once.
@@ -45,7 +51,7 @@ const MAX_RESTORED: usize = 64;
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct Groups {
+pub(crate) struct Groups {
     known: BTreeMap<GroupId, Known>,
     /// Pools whose rooms wait for new groups, each with the tenant of such a room.
     wanted: BTreeMap<Pool, Tenant>,
@@ -61,6 +67,18 @@ pub(super) struct Groups {
     peers_changed: bool,
 }
 
+/// [`Groups`] during a change, with the parts that it reads.
+pub(crate) struct GroupsMut<'a> {
+    pub groups: &'a mut Groups,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub overrides: &'a Overrides,
+    pub policies: &'a Policies,
+    pub router: &'a Router,
+}
+
 struct Known {
     resource: resource::Group,
     /// The store has this resource.
@@ -73,13 +91,9 @@ struct Known {
 }
 
 impl Groups {
-    /// When [`State::reconcile_groups`] has something to do.
+    /// When [`GroupsMut::repair_and_create`] has something to do.
     pub fn due(&self) -> Option<Time> {
         self.due
-    }
-
-    fn schedule(&mut self, at: Time) {
-        self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
     fn insert(&mut self, id: GroupId, resource: resource::Group, is_stored: bool) {
@@ -104,66 +118,102 @@ impl Groups {
             .get(&id)
             .is_none_or(|known| known.resource.age() < age)
     }
+
+    pub fn ids(&self) -> Vec<GroupId> {
+        self.known.keys().copied().collect()
+    }
+
+    pub fn resource(&self, id: GroupId) -> Option<&resource::Group> {
+        self.known.get(&id).map(|known| &known.resource)
+    }
+
+    /// All groups, ordered by id.
+    pub fn resources(&self) -> impl Iterator<Item = (&GroupId, &resource::Group)> {
+        self.known.iter().map(|(id, known)| (id, &known.resource))
+    }
+
+    /// What a group waits for, or why it cannot be repaired.
+    pub fn waits_for(&self, id: GroupId) -> Option<String> {
+        self.known.get(&id)?.waits_for.clone()
+    }
+
+    /// The placement groups, by the tenant whose residency they were created for.
+    pub fn tally(&self) -> Tally {
+        let tenants = self.resources().map(|(_, group)| group.tenant.as_deref());
+        Tally::from_iter(tenants.map(|tenant| (tenant.unwrap_or(share::UNKNOWN), 1)))
+    }
+
+    /// The group that has a room's log, and the one to which it is moving.
+    pub fn groups_of_log(
+        &self,
+        rooms: &Rooms,
+        name: &RoomName,
+    ) -> impl Iterator<Item = &resource::Group> {
+        let room = rooms.get(name).into_iter();
+        let ids = room.flat_map(|room| [room.group, room.moving.as_ref().map(|it| it.to)]);
+        ids.filter_map(|id| self.resource(id?))
+    }
+
+    /// True for a room that is in no group yet: it will be placed within them.
+    pub fn is_log_within(
+        &self,
+        rooms: &Rooms,
+        name: &RoomName,
+        countries: &BTreeSet<String>,
+    ) -> bool {
+        self.groups_of_log(rooms, name)
+            .all(|it| it.is_within(countries))
+    }
 }
 
-impl State {
-    pub(super) fn group_ids(&self) -> Vec<GroupId> {
-        self.groups.known.keys().copied().collect()
-    }
-
-    pub(super) fn group_resource(&self, id: GroupId) -> Option<&resource::Group> {
-        self.groups.known.get(&id).map(|known| &known.resource)
-    }
-
+impl GroupsMut<'_> {
     /// Creates the groups that a pool lacks, for rooms that are to come. Returns whether it lacks any.
-    pub(super) fn request_groups(&mut self, now: Now, pool: &Pool, tenant: &Tenant) -> bool {
+    pub fn request(&mut self, pool: &Pool, tenant: &Tenant) -> bool {
         let lacks = self.groups_missing(pool, tenant) > 0;
         if lacks {
             self.groups.wanted.insert(pool.clone(), tenant.clone());
-            self.check_groups_soon(now);
+            self.check_soon();
         }
         lacks
     }
 
-    pub(super) fn check_groups_soon(&mut self, now: Now) {
-        self.groups.schedule(now.time + RECONCILE_DELAY);
+    pub fn check_soon(&mut self) {
+        schedule(&mut self.groups.due, self.cx.now.time + RECONCILE_DELAY);
     }
 
     /// A group's resource was written, by this controller or anybody else.
-    pub(super) fn group_stored(&mut self, now: Now, id: GroupId, stored: resource::Group) {
+    pub fn stored(&mut self, id: GroupId, stored: resource::Group) {
         if self.groups.is_older(id, stored.age()) {
             self.groups.insert(id, stored, true);
         } else if let Some(known) = self.groups.known.get_mut(&id) {
             // An older resource from a backup is overwritten with the known one.
             known.is_stored = known.resource == stored;
         }
-        self.check_groups_soon(now);
+        self.check_soon();
     }
 
     /// All resources were read from the store.
-    pub(super) fn compare_groups(&mut self, now: Now) {
+    pub fn compare_groups(&mut self) {
         (self.groups.creating, self.groups.restoring) = (false, false);
         for (id, known) in &mut self.groups.known {
-            let stored = self.mirror.get(&Key::Group(*id));
-            let stored =
-                stored.and_then(|stored| longspan_store::decode::<resource::Group>(&stored.value));
+            let stored = self.store.decoded::<resource::Group>(&Key::Group(*id));
             known.is_stored = stored.as_ref() == Some(&known.resource);
             known.commit_pending = false;
         }
-        self.check_groups_soon(now);
+        self.check_soon();
     }
 
     /// Groups are never deleted: a resource that was deleted by hand is written again.
-    pub(super) fn group_resource_deleted(&mut self, now: Now, id: GroupId) {
+    pub fn group_resource_deleted(&mut self, id: GroupId) {
         if let Some(known) = self.groups.known.get_mut(&id) {
             known.is_stored = false;
-            self.check_groups_soon(now);
+            self.check_soon();
         }
     }
 
     /// The disk id of a node that joins; 0 if another relay has the id already. With a copied log file
     /// one member would vote twice.
-    pub(super) fn accept_disk(&mut self, node: &resource::Node, disk: u64) -> u64 {
+    pub fn accept_disk(&mut self, node: &resource::Node, disk: u64) -> u64 {
         if disk == 0 || node.role != Role::Relay {
             return 0;
         }
@@ -179,7 +229,7 @@ impl State {
         let Some(of) = other_member.or(other_node.filter(|_| !is_own)) else {
             return disk;
         };
-        self.event(Event::DiskRefused {
+        self.cx.event(Event::DiskRefused {
             node: node.id.to_string(),
             disk: format!("{disk:016x}"),
             of: of.to_string(),
@@ -188,12 +238,7 @@ impl State {
     }
 
     /// Restores groups that a relay has on its disk and the store lacks or has only in an older version.
-    pub(super) fn restore_groups(&mut self, now: Now, id: &NodeId, held: Vec<HeldGroup>) {
-        let disk = self.nodes.get(id).and_then(|node| node.disk);
-        let Some(disk) = disk.filter(|disk| *disk != 0) else {
-            return;
-        };
-        let held_groups = held.iter().map(|held| held.id).collect();
+    pub fn restore(&mut self, id: &NodeId, disk: u64, held: Vec<HeldGroup>) {
         let (mut refused, mut first_reason) = (0, None);
         let mut restored = Vec::new();
         for held in held {
@@ -208,23 +253,20 @@ impl State {
             }
         }
         if let Some(first) = restored.first() {
-            self.event(Event::GroupsRestored {
+            self.cx.event(Event::GroupsRestored {
                 node: id.to_string(),
                 groups: restored.len(),
                 first: first.to_string(),
             });
         }
         if let Some(reason) = first_reason {
-            self.event(Event::GroupsRefused {
+            self.cx.event(Event::GroupsRefused {
                 node: id.to_string(),
                 groups: refused,
                 reason,
             });
         }
-        if let Some(node) = self.nodes.get_mut(id) {
-            node.held_groups = held_groups;
-        }
-        self.check_groups_soon(now);
+        self.check_soon();
     }
 
     /// Whether the relay's resource was newer; the error says why it is rejected.
@@ -234,7 +276,7 @@ impl State {
         if !named.any(|m| m.node == *node && m.disk == disk) {
             return Err(format!("group {id} does not list {node} with this disk"));
         }
-        let stored = self.mirror.get(&Key::Group(id));
+        let stored = self.store.mirror().get(&Key::Group(id));
         if stored.is_some_and(|s| longspan_store::decode::<resource::Group>(&s.value).is_none()) {
             return Err(format!(
                 "the resource of group {id} was written by a newer version"
@@ -244,7 +286,7 @@ impl State {
             return Ok(false);
         }
         let known = self.groups.known.get(&id).map(|known| &known.resource);
-        let limit = self.limits.groups;
+        let limit = self.cx.limits.groups;
         if known.is_none() && self.groups.known.len() >= limit {
             return Err(format!(
                 "group {id}: the limit of {limit} groups is reached"
@@ -274,33 +316,6 @@ impl State {
         Ok(true)
     }
 
-    /// A relay reports the state of its groups.
-    pub(super) fn groups_reported(&mut self, now: Now, id: &NodeId, reports: Vec<GroupStatus>) {
-        let Some(node) = self.nodes.get_mut(id).filter(|node| node.is_relay()) else {
-            return;
-        };
-        let reports: BTreeMap<GroupId, GroupStatus> = reports
-            .into_iter()
-            .map(|status| (status.id, status))
-            .collect();
-        // The counts change all the time and do not matter here.
-        let without_counts = |status: &GroupStatus| GroupStatus {
-            applied: 0,
-            rooms: 0,
-            ..status.clone()
-        };
-        let is_same = reports.len() == node.group_status.len()
-            && reports.iter().all(|(id, status)| {
-                let before = node.group_status.get(id).map(without_counts);
-                before == Some(without_counts(status))
-            });
-        node.held_groups = reports.keys().copied().collect();
-        node.group_status = reports;
-        if !is_same {
-            self.check_groups_soon(now);
-        }
-    }
-
     /// The region of most members, as far as they are known: relays do not store the group's region.
     fn region_of(&self, members: &[resource::Member], node: &NodeId) -> Option<Region> {
         let mut count: BTreeMap<&Region, usize> = BTreeMap::new();
@@ -324,7 +339,7 @@ impl State {
             // Includes the groups that later commits restore.
             highest = highest.max(self.groups.known.keys().next_back().copied());
         }
-        let stored = self.mirror.get(&Key::LastGroup);
+        let stored = self.store.mirror().get(&Key::LastGroup);
         let last = stored.map(|stored| {
             let last: Option<resource::LastGroup> = longspan_store::decode(&stored.value);
             last.map(|last| last.id)
@@ -350,22 +365,23 @@ impl State {
             GroupsChange::Members => {}
         }
         let ids = groups.into_iter().map(|(id, _)| id).collect();
-        self.commit(Change {
+        let change = Change {
             initiator: Initiator::Groups(ids, change),
             resources,
             condition: None,
             event,
             audit_actor: None,
-        });
+        };
+        self.store.commit(self.cx, change);
     }
 
-    pub(super) fn groups_committed(
+    /// Returns whether the store has new groups, for which rooms may wait.
+    pub fn committed(
         &mut self,
-        now: Now,
         ids: &[GroupId],
         change: GroupsChange,
         result: Result<(), Error>,
-    ) {
+    ) -> bool {
         for id in ids {
             if let Some(known) = self.groups.known.get_mut(id) {
                 known.commit_pending = false;
@@ -380,21 +396,16 @@ impl State {
             if let GroupsChange::Created(pool, tenant) = change {
                 self.groups.wanted.insert(pool, tenant);
             }
-            self.groups.schedule(now.time + RETRY);
-            return;
+            schedule(&mut self.groups.due, self.cx.now.time + RETRY);
+            return false;
         }
-        if change != GroupsChange::Members {
-            // Rooms may wait for these groups.
-            self.place_rooms(now);
-        }
-        self.check_groups_soon(now);
+        self.check_soon();
+        change != GroupsChange::Members
     }
 
     /// Ids for new groups, above all that were assigned before.
     fn new_group_ids(&self, count: usize) -> Vec<GroupId> {
-        let last = self.mirror.get(&Key::LastGroup);
-        let last =
-            last.and_then(|stored| longspan_store::decode::<resource::LastGroup>(&stored.value));
+        let last = self.store.decoded::<resource::LastGroup>(&Key::LastGroup);
         let known = self.groups.known.keys().next_back().copied();
         let mut last = last.map(|last| last.id).max(known);
         let next = || {
@@ -402,9 +413,38 @@ impl State {
                 generation,
                 hls_base: 0,
             });
-            last = Some(self.next_issued(issued, 0).generation);
+            last = Some(self.store.next_issued(issued, 0).generation);
             last
         };
         std::iter::from_fn(next).take(count).collect()
     }
+
+    /// Begins the new era of a group that has lost its quorum.
+    pub fn commit_recovery(
+        &mut self,
+        id: RequestId,
+        request: &RecoveryRequest,
+        group: GroupId,
+        plan: GroupRecovery,
+        resource: &resource::Group,
+    ) {
+        let change = Change {
+            initiator: Initiator::Recovery(Some(id)),
+            resources: vec![(Key::Group(group), Some(longspan_store::encode(resource)))],
+            condition: None,
+            event: Some(request.event(
+                "group",
+                plan.group,
+                format!("recovered without {}", plan.fenced.join(", ")),
+            )),
+            audit_actor: Some(format!("operator {}", request.owner)),
+        };
+        self.store.commit(self.cx, change);
+    }
+}
+
+/// The limit on placement groups with a residency. The rest is kept for rooms without one.
+pub(crate) fn max_confined_groups(limits: &Limits) -> usize {
+    // limit: placement groups for residencies | backbone: share | A room whose residency has the scope `all` and no groups yet gets no message log
+    limits.groups / 2
 }

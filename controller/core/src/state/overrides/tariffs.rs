@@ -1,16 +1,12 @@
 //! The tariffs of nets (`platform/tariffs/…` in the store).
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use longspan_proto::{
-    features::Feature,
-    ids::{Net, NodeId, Region},
-};
+use longspan_proto::ids::Net;
+use longspan_store::{Limit, Resource};
 use longspan_topology::policy::Traffic;
 use serde::{Deserialize, Serialize};
 
-use crate::state::{Now, State, key, mirror::set_entry};
-use longspan_store::{Limit, Resource};
+use super::Overrides;
+use crate::state::{key, store::set_entry};
 
 /// The terms of a net. Amounts are in the operator's currency.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -47,36 +43,9 @@ impl Tariff {
     }
 }
 
-impl State {
-    /// All tariffs.
-    pub fn tariffs(&self) -> BTreeMap<Net, Tariff> {
-        self.overrides.tariffs.clone()
-    }
-
-    /// The regions that each net links, from the sender's to the receiver's.
-    pub fn linked_regions(&self) -> BTreeMap<Net, BTreeSet<(Region, Region)>> {
-        let (regions, mut linked) = (self.node_regions(), BTreeMap::<_, BTreeSet<_>>::new());
-        for link in self.router.links() {
-            let ends = regions
-                .get(&link.from)
-                .cloned()
-                .zip(regions.get(&link.to).cloned());
-            linked.entry(link.net).or_default().extend(ends);
-        }
-        linked
-    }
-
-    /// A controller that would ignore this feature if it became the leader.
-    pub fn controller_without(&self, feature: Feature) -> Option<NodeId> {
-        let mut controllers = self.membership.recent_controllers(self.now.unix_ms);
-        let old = controllers.find(|(_, controller)| !feature.is_in(controller.features));
-        old.map(|(id, _)| id.clone())
-    }
-
-    /// A tariff was written or deleted.
-    pub(in crate::state) fn tariff_stored(&mut self, now: Now, net: Net, stored: Option<Tariff>) {
-        if set_entry(&mut self.overrides.tariffs, net, stored) {
-            self.overrides_changed(now);
-        }
+impl Overrides {
+    /// A tariff was written or deleted. Returns whether it has changed.
+    pub fn tariff_stored(&mut self, net: Net, stored: Option<Tariff>) -> bool {
+        set_entry(&mut self.tariffs, net, stored)
     }
 }

@@ -5,69 +5,56 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::super::{Now, RequestError, State, calls::Initiator, key::Key, resource};
+use longspan_routing::Router;
 use longspan_store::Compare;
+
+use super::{Policies, PoliciesMut};
+use crate::state::{RequestError, calls::Initiator, key::Key, resource, store::Store};
 
 /// How long a class stays after its last use: far longer than the commit of a policy that uses it again takes.
 const KEPT_UNUSED: Duration = Duration::from_secs(120);
 
-impl State {
-    /// The number of a class, or the one that it would get. The router learns a new class from the store.
-    pub(super) fn class_number(&self, class: &resource::PolicyClass) -> Result<u8, RequestError> {
-        let number = self.router.classes().clone().number(&class.policy());
-        number.map_err(|why| {
-            RequestError::Refused(format!(
-                "{why}; use the mode and countries of another policy, or reset one and retry in 4 minutes"
-            ))
-        })
-    }
-
+impl Policies {
     /// The condition under which a policy that is about to use this class must write its resource; none: it need not.
     /// An unused class is written again, so that its deletion and its new use cannot both succeed.
-    pub(super) fn class_write_condition(&self, number: u8) -> Option<Compare> {
+    pub(super) fn class_write_condition(
+        &self,
+        store: &Store,
+        router: &Router,
+        number: u8,
+    ) -> Option<Compare> {
         let key = Key::Class(number);
-        if self.router.classes().get(number).is_none() {
+        if router.classes().get(number).is_none() {
             // Even a resource that this program cannot read keeps its number.
             return Some(Compare::Absent(key.to_string()));
         }
-        let is_unused = self.policies.unused_classes.contains_key(&number);
-        (is_unused || !self.mirror.contains_key(&key)).then(|| self.unchanged(&key))
+        let is_unused = self.unused_classes.contains_key(&number);
+        (is_unused || !store.mirror().contains_key(&key)).then(|| store.unchanged(&key))
     }
 
     /// A policy class was written.
-    pub(in crate::state) fn class_stored(
-        &mut self,
-        now: Now,
-        number: u8,
-        class: &resource::PolicyClass,
-    ) {
-        self.policies.unused_classes.remove(&number);
-        if let Err(why) = self.router.set_class(now.time, number, &class.policy()) {
-            tracing::warn!(%why, "invalid policy class in the store");
-        }
+    pub fn class_stored(&mut self, number: u8) {
+        self.unused_classes.remove(&number);
     }
+}
 
-    /// A policy class was deleted. One that is in use keeps its paths.
-    pub(in crate::state) fn class_deleted(&mut self, now: Now, number: u8) {
-        if !self.classes_in_use().contains(&number) {
-            self.policies.unused_classes.remove(&number);
-            self.policies.class_authors.remove(&number);
-            self.router.remove_class(now.time, number);
-        }
-    }
-
+impl PoliciesMut<'_> {
     /// Deletes the classes that have been unused for long enough.
-    pub(in crate::state) fn reclaim_classes(&mut self, now: Now) {
+    pub fn reclaim_classes(&mut self) {
         let used = self.classes_in_use();
         let known = self.router.classes().iter().map(|(number, _)| number);
         let since = |number| self.policies.unused_classes.get(&number).copied();
         let unused = known.filter(|number| !used.contains(number));
         let unused: Vec<_> = unused
-            .map(|it| (it, since(it).unwrap_or(now.time)))
+            .map(|it| (it, since(it).unwrap_or(self.cx.now.time)))
             .collect();
         for (number, since) in &unused {
-            if now.time.saturating_since(*since) >= KEPT_UNUSED {
-                self.commit_unaudited(Initiator::UnusedClass, vec![(Key::Class(*number), None)]);
+            if self.cx.now.time.saturating_since(*since) >= KEPT_UNUSED {
+                self.store.commit_unaudited(
+                    self.cx,
+                    Initiator::UnusedClass,
+                    vec![(Key::Class(*number), None)],
+                );
             }
         }
         self.policies.unused_classes = unused.into_iter().collect();
@@ -76,7 +63,7 @@ impl State {
     /// The default class, and those of rooms' policies, tenants' policies and published streams.
     fn classes_in_use(&self) -> BTreeSet<u8> {
         let tenants = self
-            .controls
+            .policies
             .tenants
             .values()
             .filter_map(|it| it.policy.as_ref());
@@ -85,4 +72,27 @@ impl State {
         let all = (policies.map(|it| &it.paths)).chain(streams.map(|it| &it.resource.paths));
         all.flatten().map(|paths| paths.number).chain([0]).collect()
     }
+
+    /// A policy class was deleted. Returns whether it is unused: one that is in use keeps its paths.
+    pub fn class_deleted(&mut self, number: u8) -> bool {
+        let is_unused = !self.classes_in_use().contains(&number);
+        if is_unused {
+            self.policies.unused_classes.remove(&number);
+            self.policies.class_authors.remove(&number);
+        }
+        is_unused
+    }
+}
+
+/// The number of a class, or the one that it would get. The router learns a new class from the store.
+pub(super) fn class_number(
+    router: &Router,
+    class: &resource::PolicyClass,
+) -> Result<u8, RequestError> {
+    let number = router.classes().clone().number(&class.policy());
+    number.map_err(|why| {
+        RequestError::Refused(format!(
+            "{why}; use the mode and countries of another policy, or reset one and retry in 4 minutes"
+        ))
+    })
 }

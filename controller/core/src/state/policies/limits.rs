@@ -4,28 +4,37 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::LimitUsage;
 use longspan_proto::ids::{RoomName, Tenant};
+use longspan_routing::Router;
 use longspan_store::MAX_OVER;
 use longspan_topology::policy::MAX_CLASSES;
 
-use super::super::{
-    RequestError, State,
+use super::{
+    Policies, PoliciesMut,
     controls::of_tenant,
     expiry::{ALWAYS_KEPT, MIN_AGE_MS},
+};
+use crate::state::{
+    RequestError,
+    context::Context,
     resource::{PathPolicy, Policy, Retention},
 };
 
 /// Once half of the classes are taken, a tenant with this many gets no new one.
 const CLASS_SHARE: usize = 4;
 
-impl State {
+impl Policies {
     /// Refuses a further policy of a tenant that is at its limit.
-    pub(super) fn check_policy_count(&self, tenant: &Tenant) -> Result<(), RequestError> {
-        let (all, limit) = (&self.policies.by_room, self.limits.policies);
+    pub(super) fn check_policy_count(
+        &self,
+        cx: &Context,
+        tenant: &Tenant,
+    ) -> Result<(), RequestError> {
+        let (all, limit) = (&self.by_room, cx.limits.policies);
         if all.len() < limit || of_tenant(all, tenant).count() < limit {
             return Ok(());
         }
         let (over, live): (Vec<_>, Vec<_>) =
-            of_tenant(all, tenant).partition(|(name, policy)| self.is_over(name, policy));
+            of_tenant(all, tenant).partition(|(name, policy)| self.is_over(cx, name, policy));
         let why = if live.len() >= limit {
             format!(
                 "the limit of {limit} room policies per tenant is reached; reset a policy that is no longer needed"
@@ -41,22 +50,23 @@ impl State {
     }
 
     /// Whether it came with a class that is over, and so uses up no part of its tenant's limit.
-    fn is_over(&self, name: &RoomName, policy: &Policy) -> bool {
+    fn is_over(&self, cx: &Context, name: &RoomName, policy: &Policy) -> bool {
         policy.is_with_room
             && (policy.expiry.is_some_and(|expiry| expiry.gone_ms.is_some())
-                || match self.room_resource(name) {
+                || match self.control(name) {
                     Some(control) => !control.is_created(),
-                    None => policy.since_ms + MIN_AGE_MS < self.now.unix_ms,
+                    None => policy.since_ms + MIN_AGE_MS < cx.now.unix_ms,
                 })
     }
 
     /// Refuses a new class that other tenants may need. Those without countries are few, and of use to all.
     pub(super) fn check_class_share(
         &self,
+        router: &Router,
         tenant: &Tenant,
         paths: &PathPolicy,
     ) -> Result<(), RequestError> {
-        let classes = self.router.classes();
+        let classes = router.classes();
         if classes.get(paths.number).is_some()
             || paths.class.residency.is_empty()
             || classes.iter().count() < MAX_CLASSES / 2
@@ -64,10 +74,9 @@ impl State {
         {
             return Ok(());
         }
-        let used = of_tenant(&self.policies.by_room, tenant)
+        let used = of_tenant(&self.by_room, tenant)
             .filter_map(|(_, policy)| Some(policy.paths.as_ref()?.number));
         let added = self
-            .policies
             .class_authors
             .iter()
             .filter(|(_, author)| *author == tenant);
@@ -81,8 +90,30 @@ impl State {
         )))
     }
 
+    /// The use of the limits on policies and classes.
+    pub fn policy_limits(&self, cx: &Context, router: &Router) -> Vec<LimitUsage> {
+        let mut counts = BTreeMap::<&str, usize>::new();
+        let policies = self.by_room.iter();
+        for (name, _) in policies.filter(|(name, policy)| !self.is_over(cx, name, policy)) {
+            *counts.entry(&name.tenant).or_default() += 1;
+        }
+        let own = |(tenant, used)| {
+            LimitUsage::new("room policies", Some(tenant), used, cx.limits.policies)
+        };
+        let classes = router.classes().iter().count();
+        let shared = [LimitUsage::new(
+            "policy classes",
+            None,
+            classes,
+            MAX_CLASSES,
+        )];
+        counts.into_iter().map(own).chain(shared).collect()
+    }
+}
+
+impl PoliciesMut<'_> {
     /// Whether its room is over, and deleting it would widen no residency and extend no retention.
-    pub(in crate::state) fn is_obsolete(&self, name: &RoomName, policy: &Policy) -> bool {
+    pub(super) fn is_obsolete(&self, name: &RoomName, policy: &Policy) -> bool {
         let residency = |policy: &Policy| {
             let paths = policy
                 .paths
@@ -93,30 +124,14 @@ impl State {
         policy.is_with_room
             && !policy.is_locked
             && self.policies.by_room.len() > ALWAYS_KEPT
-            && policy.since_ms + MIN_AGE_MS < self.now.unix_ms
-            && self.room_resource(name).is_none()
+            && policy.since_ms + MIN_AGE_MS < self.cx.now.unix_ms
+            && self.policies.control(name).is_none()
             && !self.rooms.contains_key(name)
             && policy.retention == Retention::default()
-            && residency(policy) == self.default_policy(&name.tenant).and_then(residency)
-    }
-
-    /// The use of the limits on policies and classes.
-    pub(in crate::state) fn policy_limits(&self) -> Vec<LimitUsage> {
-        let mut counts = BTreeMap::<&str, usize>::new();
-        let policies = self.policies.by_room.iter();
-        for (name, _) in policies.filter(|(name, policy)| !self.is_over(name, policy)) {
-            *counts.entry(&name.tenant).or_default() += 1;
-        }
-        let own = |(tenant, used)| {
-            LimitUsage::new("room policies", Some(tenant), used, self.limits.policies)
-        };
-        let classes = self.router.classes().iter().count();
-        let shared = [LimitUsage::new(
-            "policy classes",
-            None,
-            classes,
-            MAX_CLASSES,
-        )];
-        counts.into_iter().map(own).chain(shared).collect()
+            && residency(policy)
+                == self
+                    .policies
+                    .default_policy(&name.tenant)
+                    .and_then(residency)
     }
 }

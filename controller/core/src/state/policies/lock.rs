@@ -6,57 +6,29 @@ use std::collections::BTreeSet;
 
 use longspan_proto::ids::Tenant;
 
-use super::super::{
-    PolicyRequest, RequestError, State,
+use super::Policies;
+use crate::state::{
+    PolicyRequest, RequestError,
+    context::Context,
+    nodes::Nodes,
     resource::{PathPolicy, Policy, Scope},
 };
 
 static ANYWHERE: BTreeSet<String> = BTreeSet::new();
 
-/// The countries of a path policy, and what they apply to. Empty: all.
-pub(super) fn bounds(paths: Option<&PathPolicy>) -> (&BTreeSet<String>, Scope) {
-    paths.map_or((&ANYWHERE, Scope::Media), |paths| {
-        (&paths.class.residency, paths.scope)
-    })
-}
-
-/// Whether `paths` allows no country and no kind of data that `locked` confines.
-pub(super) fn is_within(paths: Option<&PathPolicy>, locked: &PathPolicy) -> bool {
-    let (countries, scope) = bounds(paths);
-    !countries.is_empty()
-        && countries.is_subset(&locked.class.residency)
-        && (scope == Scope::All || locked.scope == Scope::Media)
-}
-
 impl Policy {
     /// Its paths, if their residency is locked.
-    pub(super) fn locked(&self) -> Option<&PathPolicy> {
+    pub(crate) fn locked(&self) -> Option<&PathPolicy> {
         self.paths.as_ref().filter(|_| self.is_locked)
     }
 }
 
-impl State {
-    /// Whether a policy that gets these paths is locked. `requested`: none keeps the lock that it had `before`.
-    pub(super) fn new_lock(
-        &self,
-        requested: Option<bool>,
-        before: Option<&Policy>,
-        paths: Option<&PathPolicy>,
-    ) -> Result<bool, RequestError> {
-        if requested == Some(true) {
-            self.check_scheduling("locked residencies")?;
-        }
-        let is_locked = requested.unwrap_or(before.is_some_and(|before| before.is_locked));
-        if is_locked && bounds(paths).0.is_empty() {
-            let why = "a lock requires a residency; set countries, or unlock it";
-            return Err(RequestError::Refused(why.into()));
-        }
-        Ok(is_locked)
-    }
-
+impl Policies {
     /// Refuses a request that would widen a locked residency to `paths`. Returns whether the new policy is locked.
     pub(super) fn check_room_lock(
         &self,
+        cx: &Context,
+        nodes: &Nodes,
         request: &PolicyRequest,
         before: Option<&Policy>,
         paths: Option<&PathPolicy>,
@@ -71,7 +43,7 @@ impl State {
             ));
         }
         let is_reset = request.retention.is_none();
-        let is_locked = !is_reset && self.new_lock(request.paths.lock, before, paths)?;
+        let is_locked = !is_reset && new_lock(cx, nodes, request.paths.lock, before, paths)?;
         let change = &request.paths;
         let is_changed = change.residency.is_some() || change.scope.is_some();
         match self.locked_default(&request.room.tenant) {
@@ -90,6 +62,40 @@ impl State {
     fn locked_default(&self, tenant: &Tenant) -> Option<&PathPolicy> {
         self.default_policy(tenant)?.locked()
     }
+}
+
+/// Whether a policy that gets these paths is locked. `requested`: none keeps the lock that it had `before`.
+pub(super) fn new_lock(
+    cx: &Context,
+    nodes: &Nodes,
+    requested: Option<bool>,
+    before: Option<&Policy>,
+    paths: Option<&PathPolicy>,
+) -> Result<bool, RequestError> {
+    if requested == Some(true) {
+        nodes.check_scheduling(cx, "locked residencies")?;
+    }
+    let is_locked = requested.unwrap_or(before.is_some_and(|before| before.is_locked));
+    if is_locked && bounds(paths).0.is_empty() {
+        let why = "a lock requires a residency; set countries, or unlock it";
+        return Err(RequestError::Refused(why.into()));
+    }
+    Ok(is_locked)
+}
+
+/// The countries of a path policy, and what they apply to. Empty: all.
+pub(super) fn bounds(paths: Option<&PathPolicy>) -> (&BTreeSet<String>, Scope) {
+    paths.map_or((&ANYWHERE, Scope::Media), |paths| {
+        (&paths.class.residency, paths.scope)
+    })
+}
+
+/// Whether `paths` allows no country and no kind of data that `locked` confines.
+pub(super) fn is_within(paths: Option<&PathPolicy>, locked: &PathPolicy) -> bool {
+    let (countries, scope) = bounds(paths);
+    !countries.is_empty()
+        && countries.is_subset(&locked.class.residency)
+        && (scope == Scope::All || locked.scope == Scope::Media)
 }
 
 fn refusal(owner: &str, locked: &PathPolicy, advice: &str) -> RequestError {

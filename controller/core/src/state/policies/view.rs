@@ -1,56 +1,34 @@
 //! Policies of rooms as operators see them.
 
 use longspan_api::{PolicyState, RequestedPolicy, Retention, RetentionLimits, RoomPolicy};
-use longspan_proto::ids::{RoomName, Tenant};
+use longspan_proto::ids::RoomName;
 
-use super::super::{RequestError, State};
+use super::Policies;
+use crate::state::{
+    RequestError, context::Context, groups::Groups, nodes::Nodes, overrides::Overrides,
+    rooms::Rooms,
+};
 
-/// What is in effect under a group's limits.
-fn clamp(requested: &Retention, limits: RetentionLimits) -> RetentionLimits {
-    let bounded = |requested: Option<u64>, limit: u64| requested.map_or(limit, |r| r.min(limit));
-    RetentionLimits {
-        messages: bounded(requested.messages, limits.messages),
-        bytes: bounded(requested.bytes, limits.bytes),
-        age_ms: bounded(requested.age_ms, limits.age_ms),
-    }
-}
-
-fn fits(requested: &Retention, limits: RetentionLimits) -> bool {
-    let is_within = |requested: Option<u64>, limit: u64| requested.is_none_or(|r| r <= limit);
-    is_within(requested.messages, limits.messages)
-        && is_within(requested.bytes, limits.bytes)
-        && is_within(requested.age_ms, limits.age_ms)
-}
-
-impl State {
-    /// The policies of all rooms of a tenant, or of all tenants.
-    pub fn view_policies(&self, tenant: Option<&Tenant>) -> Vec<RoomPolicy> {
-        let rooms = self.policies.by_room.keys();
-        let of_tenant = rooms.filter(|room| tenant.is_none_or(|tenant| room.tenant == *tenant));
-        of_tenant
-            .filter_map(|room| self.view_policy(room).ok())
-            .collect()
-    }
-
-    /// A room's own policy completed by its tenant's, whether or not the room exists.
-    pub fn requested_policy(&self, name: &RoomName) -> Option<RequestedPolicy> {
-        self.policy_of(name).as_ref().map(RequestedPolicy::from)
-    }
-
+impl Policies {
     /// A room's policy, and what is in effect.
-    pub fn view_policy(&self, name: &RoomName) -> Result<RoomPolicy, RequestError> {
+    pub fn view(
+        &self,
+        cx: &Context,
+        nodes: &Nodes,
+        rooms: &Rooms,
+        groups: &Groups,
+        overrides: &Overrides,
+        name: &RoomName,
+    ) -> Result<RoomPolicy, RequestError> {
         let policy = self.policy_of(name);
         let policy = policy.as_ref();
-        let room = self.rooms.get(name);
-        if room.is_none()
-            && !self.policies.by_room.contains_key(name)
-            && self.room_resource(name).is_none()
-        {
-            return Err(self.no_room(name));
+        let room = rooms.get(name);
+        if room.is_none() && !self.by_room.contains_key(name) && self.control(name).is_none() {
+            return Err(rooms.no_room(name));
         }
         let group = room.and_then(|room| room.group);
-        let leader = group.and_then(|group| Some((group, self.group_leader(group)?.0)));
-        let leader = leader.and_then(|(group, id)| Some((group, self.nodes.get(id)?)));
+        let leader = group.and_then(|group| Some((group, groups.leader(nodes, group)?.0)));
+        let leader = leader.and_then(|(group, id)| Some((group, nodes.get(id)?)));
         let limits = leader.and_then(|(group, node)| node.group_status.get(&group)?.most);
         let reported =
             leader.and_then(|(group, node)| node.policies_in_effect.get(&(group, name.clone())));
@@ -61,7 +39,10 @@ impl State {
         let (state, why) = match (policy, limits) {
             (None, _) => (PolicyState::Default, None),
             (Some(_), _) if room.is_none() => {
-                let why = format!("room {name} does not exist yet{}", self.similar_room(name));
+                let why = format!(
+                    "room {name} does not exist yet{}",
+                    similar_room(rooms, name)
+                );
                 (PolicyState::NotOpen, Some(why))
             }
             (Some(_), _) if group.is_none() => {
@@ -103,7 +84,7 @@ impl State {
                 (PolicyState::Pending, Some(why))
             }
         };
-        let (state, why) = match self.scope_pending(name) {
+        let (state, why) = match self.scope_pending(cx, nodes, rooms, groups, overrides, name) {
             Some(why) => (PolicyState::Pending, Some(why)),
             None => (state, why),
         };
@@ -118,14 +99,31 @@ impl State {
             policy: policy.map(RequestedPolicy::from),
         })
     }
+}
 
-    /// ` (did you mean …?)`, or nothing.
-    fn similar_room(&self, name: &RoomName) -> String {
-        match self.no_room(name) {
-            RequestError::NotFound {
-                near: Some(near), ..
-            } => format!(" (did you mean {near}?)"),
-            _ => String::new(),
-        }
+/// ` (did you mean …?)`, or nothing.
+fn similar_room(rooms: &Rooms, name: &RoomName) -> String {
+    match rooms.no_room(name) {
+        RequestError::NotFound {
+            near: Some(near), ..
+        } => format!(" (did you mean {near}?)"),
+        _ => String::new(),
     }
+}
+
+/// What is in effect under a group's limits.
+fn clamp(requested: &Retention, limits: RetentionLimits) -> RetentionLimits {
+    let bounded = |requested: Option<u64>, limit: u64| requested.map_or(limit, |r| r.min(limit));
+    RetentionLimits {
+        messages: bounded(requested.messages, limits.messages),
+        bytes: bounded(requested.bytes, limits.bytes),
+        age_ms: bounded(requested.age_ms, limits.age_ms),
+    }
+}
+
+fn fits(requested: &Retention, limits: RetentionLimits) -> bool {
+    let is_within = |requested: Option<u64>, limit: u64| requested.is_none_or(|r| r <= limit);
+    is_within(requested.messages, limits.messages)
+        && is_within(requested.bytes, limits.bytes)
+        && is_within(requested.age_ms, limits.age_ms)
 }

@@ -297,8 +297,8 @@ fn no_route_table_is_pushed_after_the_election_may_have_expired() {
 #[test]
 fn exceeded_limits_are_named() {
     let (mut world, [_, hk, _]) = class();
-    world.controllers[0].state.limits.streams_per_room = 1;
-    world.controllers[0].state.limits.rooms_per_node = 2;
+    world.controllers[0].state.cx.limits.streams_per_room = 1;
+    world.controllers[0].state.cx.limits.rooms_per_node = 2;
     granted(1, world.claim("hk-edge-1", CLASS, "ann"));
     let answer = world.claim("hk-edge-1", ("class", "screen"), "ann");
     assert_eq!(
@@ -311,7 +311,7 @@ fn exceeded_limits_are_named() {
     assert!(world.controllers[0].closed.is_empty());
     let is_served = |name| world.room_sent(hk, name).is_some();
     assert!(is_served("second") && !is_served("third"));
-    world.controllers[0].state.limits.commits = 0;
+    world.controllers[0].state.cx.limits.commits = 0;
     unavailable(world.claim("hk-edge-1", CLASS, "ann"));
 }
 
@@ -462,7 +462,7 @@ fn links_from_unknown_nodes_are_ignored() {
         NodeMessage::Links(vec![report("sg-relay-1", 20), report(&stranger, 20)])
     };
     let from = |world: &World| {
-        let links = world.state().view_links().into_iter();
+        let links = query::view_links(world.state()).into_iter();
         links.map(|it| it.link.from).collect::<Vec<_>>()
     };
     for number in 0..100 {

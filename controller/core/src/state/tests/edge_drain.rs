@@ -66,7 +66,7 @@ fn in_directory(world: &World, index: usize, conn: Conn, id: &str) -> (bool, boo
 }
 
 fn view(world: &World, id: &str) -> api::Node {
-    let nodes = world.state().view_nodes();
+    let nodes = query::view_nodes(world.state());
     let found = nodes.into_iter().find(|n| *n.info.id == *id);
     found.expect("it is known")
 }
@@ -199,7 +199,7 @@ fn last_edge_is_only_drained_with_force() {
         why.contains("hk-edge-2 is down, sg-edge-1 is also draining"),
         "{why}"
     );
-    let plan = world.state().view_edge_drain(&node("hk-edge-1")).unwrap();
+    let plan = query::view_edge_drain(world.state(), &node("hk-edge-1")).unwrap();
     assert_eq!(plan.refused, Some(why));
     // The deadline of a draining edge can be changed.
     let mut later = change("sg-edge-1", drain());
@@ -220,14 +220,14 @@ fn dry_run_lists_the_edges_that_take_members_nearest_first() {
     world
         .claim("hk-edge-1", ("class", "teacher"), "ann")
         .unwrap();
-    let plan = world.state().view_edge_drain(&node("hk-edge-1")).unwrap();
+    let plan = query::view_edge_drain(world.state(), &node("hk-edge-1")).unwrap();
     assert_eq!(plan.takers, [node("hk-edge-2"), node("sg-edge-1")]);
     assert_eq!(plan.streams, ["default/class/teacher"]);
     assert_eq!((plan.load.members, plan.load.viewers), (2, 1));
     assert_eq!(plan.refused, None);
     let cordon = OverrideAction::Set(OverrideKind::Cordon);
     assert_eq!(set(&mut world, change("hk-edge-2", cordon)), CHANGED);
-    let plan = world.state().view_edge_drain(&node("hk-edge-1")).unwrap();
+    let plan = query::view_edge_drain(world.state(), &node("hk-edge-1")).unwrap();
     assert_eq!(plan.takers, [node("sg-edge-1")]);
     assert!(
         world

@@ -93,7 +93,7 @@ fn apply(world: &mut World, asked: &mut BTreeMap<(usize, RequestId), usize>, op:
             let key = key::Key::Election.to_string();
             let resource = world.engine.read(&key, None).unwrap();
             let current = resource.entries.first().map(|e| e.revision);
-            if current == Some(world.controllers[c].state.election) {
+            if current == Some(world.controllers[c].state.store.election()) {
                 world.lead(c, false);
             }
         }

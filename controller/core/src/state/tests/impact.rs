@@ -60,7 +60,7 @@ fn a_residency_without_a_relay_of_the_class_stops_it() {
             reason: String::new(),
             owner: String::new(),
         };
-        world.state().default_policy_impact(&request).unwrap()
+        query::default_policy_impact(world.state(), &request).unwrap()
     };
     assert_eq!((impact(b"HK"), impact(b"SG")), (None, None));
     let impact = impact(b"JP").unwrap();
@@ -85,10 +85,12 @@ fn a_drain_or_a_revocation_stops_what_nothing_can_take_over() {
             reason: String::new(),
             owner: String::new(),
         };
-        let drained = world.state().drain_impact(&Target::Node(node(id)));
+        let drained = query::drain_impact(world.state(), &Target::Node(node(id)));
         (
             drained.is_some(),
-            world.state().membership_impact(&revoke).unwrap().is_some(),
+            query::membership_impact(world.state(), &revoke)
+                .unwrap()
+                .is_some(),
         )
     };
     assert_eq!(stops(&world, "hk-relay-1"), (false, false));

@@ -12,8 +12,8 @@ use super::{
 use crate::state::{
     cdns::Cdn,
     controls::resource::{Control, DAY_MS},
-    expiry::ALWAYS_KEPT,
     key::{Key, PlatformKey},
+    policies::expiry::ALWAYS_KEPT,
     prepared::Prepared,
     resource::Expiry,
 };
@@ -56,8 +56,7 @@ fn set_policy(world: &mut World, name: &str, is_with_room: bool) {
 fn wait(world: &mut World, days: u64) {
     world.at += Duration::from_millis(days * DAY_MS);
     for _ in 0..8 {
-        let now = world.now();
-        world.controllers[0].state.sweep(now);
+        world.controllers[0].state.sweep();
         world.settle();
         world.at += Duration::from_secs(61);
         world.input(0, Input::Time);
@@ -67,7 +66,8 @@ fn wait(world: &mut World, days: u64) {
 #[test]
 fn the_policies_of_past_classes_go_once_a_tenant_has_shown_that_it_does_not_return() {
     let mut world = World::new();
-    let has_policy = |world: &World, name| world.state().requested_policy(&room(name)).is_some();
+    let has_policy =
+        |world: &World, name| query::requested_policy(world.state(), &room(name)).is_some();
     set_policy(&mut world, "permanent", false);
     set_policy(&mut world, "next-month", true);
     set_created(&mut world, "next-month", true);
@@ -75,10 +75,14 @@ fn the_policies_of_past_classes_go_once_a_tenant_has_shown_that_it_does_not_retu
         set_policy(&mut world, &format!("class-{n}"), true);
     }
     wait(&mut world, 0);
-    let usage = world.state().policy_limits();
+    let state = world.state();
+    let usage = state.policies.policy_limits(&state.cx, &state.router);
     assert_eq!(usage[0].used, 2, "{usage:?}");
     wait(&mut world, 14);
-    assert_eq!(world.state().view_policies(None).len(), ALWAYS_KEPT + 102);
+    assert_eq!(
+        query::view_policies(world.state(), None).len(),
+        ALWAYS_KEPT + 102
+    );
     wait(&mut world, 1);
     let left = world
         .keys()
@@ -109,11 +113,10 @@ fn policies_that_set_only_the_mode_go_at_once_and_do_not_hold_up_the_others() {
     }
     world.at += Duration::from_secs(61);
     world.input(0, Input::Time);
-    let now = world.now();
-    world.controllers[0].state.sweep(now);
+    world.controllers[0].state.sweep();
     world.controllers[0].drain();
     world.settle();
-    let policies = &world.state().policies.by_room;
+    let policies = world.state().policies.by_room();
     assert!(policies.len() < ALWAYS_KEPT, "{}", policies.len());
     let expiry = policies[&room("abroad")].expiry;
     assert!(expiry.is_some_and(|expiry| expiry.gone_ms.is_some()));
@@ -131,7 +134,7 @@ fn a_room_that_comes_back_without_its_settings_marks_them_as_reused() {
         above: 0,
         ttl_s: 60,
         countries: Default::default(),
-        expiry: world.state().cdn_expiry(&scope),
+        expiry: query::cdn_expiry(world.state(), &scope),
     };
     store(
         &mut world,
@@ -141,8 +144,8 @@ fn a_room_that_comes_back_without_its_settings_marks_them_as_reused() {
     let expiries = |world: &World| {
         let state = world.state();
         let both = [
-            state.policies.by_room[&room("weekly")].expiry,
-            state.controls.cdns[&scope].expiry,
+            state.policies.by_room()[&room("weekly")].expiry,
+            state.policies.cdns()[&scope].expiry,
         ];
         both.map(|expiry| {
             expiry.map(|Expiry { gone_ms, is_reused }| (gone_ms.is_some(), is_reused))
@@ -171,7 +174,7 @@ fn a_stream_whose_generation_was_deleted_continues_above_the_floor() {
     let mut world = World::new();
     world.join("hk-edge-1", 1, 0);
     world.settle();
-    let generation = Generation::new(world.state().era, 7);
+    let generation = Generation::new(world.state().store.era(), 7);
     let floor = encode(&resource::GenerationFloor { generation });
     store(&mut world, PlatformKey::GenerationFloor, Some(floor));
     let granted = world
@@ -205,18 +208,18 @@ fn a_prepared_room_has_a_group_without_users_and_no_use_that_would_keep_it_from_
         Some(encode(&prepared)),
     );
     reconcile(&mut world);
-    let group = world.state().group_of_room(&name);
+    let group = query::group_of_room(world.state(), &name);
     assert!(group.is_some());
     world.advance_with_heartbeats(&conns, 3_800);
-    assert_eq!(world.state().group_of_room(&name), group);
-    assert!(world.state().awaits_class(&name, &prepared));
-    assert_eq!(world.state().rooms_with_use_due(), []);
+    assert_eq!(query::group_of_room(world.state(), &name), group);
+    assert!(query::awaits_class(world.state(), &name, &prepared));
+    assert_eq!(query::rooms_with_use_due(world.state()), []);
 
     set_created(&mut world, "class", false);
-    assert!(!world.state().awaits_class(&name, &prepared));
+    assert!(!query::awaits_class(world.state(), &name, &prepared));
     store(&mut world, PlatformKey::Prepared(name.clone()), None);
     world.advance_with_heartbeats(&conns, 3_800);
-    assert!(world.state().is_forgotten(&name));
+    assert!(query::is_forgotten(world.state(), &name));
 }
 
 #[test]
@@ -231,5 +234,5 @@ fn an_older_node_holds_start_times_and_locks_back() {
     let refusal = path_policies::request(&mut world, 0, "class", lock).unwrap_err();
     let why = "hk-edge-1 does not support locked residencies; upgrade or remove it";
     assert_eq!(refusal, RequestError::Refused(why.into()));
-    assert!(world.state().check_scheduling("start times").is_err());
+    assert!(query::check_scheduling(world.state(), "start times").is_err());
 }

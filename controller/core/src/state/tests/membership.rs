@@ -8,7 +8,7 @@ const LATER: Duration = Duration::from_secs(120);
 
 /// The state that operators see; none: the node is not on the list.
 fn seen(world: &World, index: usize, id: &str) -> Option<(NodeState, bool)> {
-    let nodes = world.controllers[index].state.view_members();
+    let nodes = query::view_members(&world.controllers[index].state);
     let found = nodes.into_iter().find(|seen| *seen.info.id == *id)?;
     Some((found.state, found.down_ms.is_some()))
 }
@@ -42,7 +42,7 @@ fn a_node_that_is_gone_is_listed_until_it_is_removed_and_disturbs_nobody() {
     assert_eq!(seen(&world, 0, "hk-relay-1"), Some((NodeState::Down, true)));
     world.advance_with_heartbeats(&[other], 30);
     assert_eq!(seen(&world, 0, "hk-relay-1"), Some((NodeState::Down, true)));
-    let routed = world.state().routing_nodes();
+    let routed = world.state().delivery.routing_nodes(&world.state().nodes);
     assert_eq!(routed.len(), 1, "it is on the list only: {routed:?}");
 
     // A controller that leads later knows it, too.

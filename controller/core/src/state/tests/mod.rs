@@ -30,7 +30,7 @@ use std::{
 use longspan_api as api;
 use longspan_proto::{
     control::{self, to_node},
-    ids::{BootId, Generation, Net, NodeId, Room, RoomName, Stream, Tenant},
+    ids::{BootId, Generation, Net, NodeId, Region, Room, RoomName, Stream, Tenant},
     time::Time,
     wire::Role,
 };
@@ -43,7 +43,9 @@ use longspan_topology::{
 };
 
 use super::{key::Target, *};
-use longspan_store::{self as store, Error, LeaseId, Txn, Write, embedded::engine::Engine};
+use longspan_store::{
+    self as store, Error, LeaseId, Revision, Txn, Write, embedded::engine::Engine,
+};
 
 pub fn node(name: &str) -> NodeId {
     NodeId::new(name).unwrap()
@@ -245,7 +247,7 @@ impl World {
         let election = if campaign {
             resource.revision
         } else {
-            self.controllers[index].state.election
+            self.controllers[index].state.store.election()
         };
         let snapshot = self.engine.read(longspan_store::ROOT, None).unwrap();
         let controller = &mut self.controllers[index];
@@ -511,10 +513,10 @@ impl World {
     /// Removes the room policies of the default tenant, as the platform does.
     pub fn remove_policies(&mut self) {
         let tenant = Tenant::default_tenant();
-        let (txn, _) = self.state().plan_policy_removal(&tenant).expect("a policy");
+        let (txn, _) = query::plan_policy_removal(self.state(), &tenant).expect("a policy");
         self.engine.commit(&txn).unwrap();
         self.settle();
-        assert_eq!(self.state().plan_policy_removal(&tenant), None);
+        assert_eq!(query::plan_policy_removal(self.state(), &tenant), None);
     }
 
     pub fn state(&self) -> &State {

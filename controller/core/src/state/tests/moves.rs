@@ -59,7 +59,7 @@ fn report(world: &mut World, index: usize, conn: Conn, ids: &[GroupId], report: 
 
 fn view(world: &World, index: usize, name: &str) -> api::Room {
     let state = &world.controllers[index].state;
-    state.view_room(&room(name)).expect("it is there")
+    query::view_room(state, &room(name)).expect("it is there")
 }
 
 fn group_of(world: &World, name: &str) -> GroupId {
@@ -298,7 +298,7 @@ fn move_waits_for_groups_of_a_new_region() {
     let request = ask(&mut world, "class", MoveTarget::Region(region.clone()));
     assert!(answer(&world, request).is_none(), "it waits");
     reconcile(&mut world);
-    let groups = world.state().view_groups();
+    let groups = query::view_groups(world.state());
     let made = groups
         .iter()
         .find(|group| group.region == region)

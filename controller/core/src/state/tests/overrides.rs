@@ -56,7 +56,7 @@ fn change_at(
 }
 
 fn state_of(world: &World, index: usize, id: &str) -> String {
-    let nodes = world.controllers[index].state.view_nodes();
+    let nodes = query::view_nodes(&world.controllers[index].state);
     let found = nodes.iter().find(|n| *n.info.id == *id);
     found.expect("it is known").state.to_string()
 }
@@ -128,7 +128,7 @@ fn expired_override_ends_and_its_resource_is_deleted() {
     assert_eq!(state_of(&world, 0, "sg-relay-1"), "cordoned");
     world.advance(Duration::from_secs(2));
     assert_eq!(state_of(&world, 0, "sg-relay-1"), "up");
-    assert!(world.state().router().overrides().nodes.is_empty());
+    assert!(query::router(world.state()).overrides().nodes.is_empty());
     let key = "overrides/nodes/hk-relay-1".to_owned();
     assert!(world.keys().contains(&key));
     world.store_cut = false;
@@ -211,7 +211,7 @@ fn impossible_overrides_are_refused_with_the_reason() {
             "node hk-relay-1 is draining, not cordoned: undrain it".into()
         ))
     );
-    world.controllers[0].state.limits.overrides = 1;
+    world.controllers[0].state.cx.limits.overrides = 1;
     let answer = change(&mut world, request(of_node("sg-relay-1"), cordon(), None));
     assert_eq!(
         answer,
@@ -272,7 +272,7 @@ fn overrides_written_by_others_are_applied() {
         let (compares, writes) = (vec![], vec![write]);
         world.engine.commit(&Txn { compares, writes }).unwrap();
         world.settle();
-        world.state().router().overrides().links.len()
+        query::router(world.state()).overrides().links.len()
     };
     let delete = Write::Delete(put.key().to_owned());
     assert_eq!(commit(&mut world, put), 1);
@@ -318,7 +318,7 @@ fn relay_is_drained_without_subscriptions_and_edges() {
 fn dry_run_lists_path_changes_and_changes_nothing() {
     let (mut world, conns) = detour();
     let before = world.table(conns[0]).unwrap();
-    let plan = world.state().view_drain(&node("hk-relay-1")).unwrap();
+    let plan = query::view_drain(world.state(), &node("hk-relay-1")).unwrap();
     let answer = plan.paths.iter().chain(&plan.stay);
     let crossing: Vec<(&str, &str)> = answer.map(|m| (m.from.as_str(), m.to.as_str())).collect();
     assert_eq!(
@@ -363,7 +363,7 @@ fn preview_names_the_paths_that_then_change() {
     };
     let cost = OverrideAction::Set(OverrideKind::CostAdded { added_us: 500_000 });
     let asked = request(Target::Cost(link), cost, None);
-    let preview = world.state().preview_override(&asked).unwrap();
+    let preview = query::preview_override(world.state(), &asked).unwrap();
     // The frames' direction: only what Beijing receives.
     let changes = preview.paths.iter().map(|path| (&*path.from, &*path.to));
     let expected = [("bj-relay-1", "hk-relay-1"), ("bj-relay-1", "sg-relay-1")];
@@ -373,7 +373,9 @@ fn preview_names_the_paths_that_then_change() {
 
     assert_eq!(change(&mut world, asked.clone()), CHANGED);
     world.advance_with_heartbeats(&conns, 6);
-    let table = world.state().router().table(&node("bj-relay-1")).unwrap();
+    let table = query::router(world.state())
+        .table(&node("bj-relay-1"))
+        .unwrap();
     let hops = &table.paths[&node("sg-relay-1")][0].hops;
     assert_eq!(hops.len(), direct.len());
 
@@ -381,7 +383,7 @@ fn preview_names_the_paths_that_then_change() {
         action: OverrideAction::Clear,
         ..asked
     };
-    let preview = world.state().preview_override(&back).unwrap();
+    let preview = query::preview_override(world.state(), &back).unwrap();
     assert_eq!(preview.paths.len(), 2);
 }
 
@@ -393,7 +395,7 @@ fn between(
     action: OverrideAction,
 ) -> OverrideRequest {
     let state = &world.controllers[0].state;
-    let [from, to] = ends.map(|end| state.resolve(end.parse().unwrap()));
+    let [from, to] = ends.map(|end| query::resolve(state, end.parse().unwrap()));
     OverrideRequest {
         both: true,
         ..request(
@@ -420,10 +422,7 @@ fn a_border_is_cordoned_in_one_change_that_covers_later_nodes() {
         )
     };
     let border = cordon(&world, ["bj", "hk"]);
-    let preview = world.controllers[0]
-        .state
-        .preview_override(&border)
-        .unwrap();
+    let preview = query::preview_override(&world.controllers[0].state, &border).unwrap();
     assert_eq!(preview.paths.len(), 2, "{preview:?}");
     assert_eq!(change(&mut world, border), CHANGED);
     let [audit] = &world.controllers[0].audit[..] else {
@@ -433,7 +432,7 @@ fn a_border_is_cordoned_in_one_change_that_covers_later_nodes() {
         audit["what"]["target"],
         "link from region:bj to region:hk (both directions)"
     );
-    let links = world.state().view_links();
+    let links = query::view_links(world.state());
     assert_eq!(
         links.iter().filter(|it| !it.overrides.is_empty()).count(),
         2
@@ -441,7 +440,7 @@ fn a_border_is_cordoned_in_one_change_that_covers_later_nodes() {
 
     world.join("hk-relay-2", 1, 0);
     let later = (node("hk-relay-2"), node("bj-relay-1"), None);
-    assert!(world.state().router().overrides().links[&later].cordoned);
+    assert!(query::router(world.state()).overrides().links[&later].cordoned);
 
     let uncordon =
         |world: &World, ends| between(world, Target::Cordon, ends, OverrideAction::Uncordon);
@@ -452,7 +451,7 @@ fn a_border_is_cordoned_in_one_change_that_covers_later_nodes() {
     ));
     let all = uncordon(&world, ["hk", "bj"]);
     assert_eq!(change(&mut world, all), CHANGED);
-    assert!(world.state().router().overrides().links.is_empty());
+    assert!(query::router(world.state()).overrides().links.is_empty());
 }
 
 #[test]
@@ -471,7 +470,7 @@ fn both_directions_are_changed_or_none() {
             Err(RequestError::NotFound { .. })
         ));
     }
-    assert_eq!(world.state().overrides().count(), 0);
+    assert_eq!(query::overrides(world.state()).count(), 0);
 }
 
 #[test]
@@ -486,7 +485,11 @@ fn only_a_new_override_between_known_nodes_lacks_a_link() {
         (["hk", "bj"], cordon(), false),
     ] {
         let request = between(&world, Target::Cordon, ends, action);
-        assert_eq!(world.state().lacks_link(&request), expected, "{request:?}");
+        assert_eq!(
+            query::lacks_link(world.state(), &request),
+            expected,
+            "{request:?}"
+        );
     }
 }
 
@@ -498,7 +501,7 @@ fn the_cost_between_nodes_takes_precedence_over_that_between_regions() {
         let cost = between(&world, Target::Cost, ends, action);
         assert_eq!(change(&mut world, cost), CHANGED);
     }
-    let links = &world.state().router().overrides().links;
+    let links = &query::router(world.state()).overrides().links;
     let costs =
         ["hk-relay-1", "hk-edge-1"].map(|to| links[&(node("bj-relay-1"), node(to), None)].cost);
     assert_eq!(
@@ -515,7 +518,7 @@ fn a_region_is_drained_with_its_later_nodes() {
     let refused = change(&mut world, asked.clone());
     assert!(matches!(refused, Err(RequestError::Refused(why)) if why.contains("no edge outside")));
     asked.force = true;
-    let preview = world.controllers[0].state.preview_override(&asked).unwrap();
+    let preview = query::preview_override(&world.controllers[0].state, &asked).unwrap();
     assert_eq!(preview.nodes, ["hk-edge-1", "hk-relay-1"].map(node));
     assert_eq!(preview.warnings.len(), 2);
     assert!(preview.warnings[1].contains("hk-edge-1 (publishers: 0"));
@@ -524,7 +527,12 @@ fn a_region_is_drained_with_its_later_nodes() {
     world.advance(Duration::from_millis(100));
     for id in ["hk-edge-1", "hk-relay-1", "hk-relay-2"] {
         assert!(is_draining(&world, bj, id), "{id}");
-        assert!(world.state().router().overrides().nodes.contains_key(id));
+        assert!(
+            query::router(world.state())
+                .overrides()
+                .nodes
+                .contains_key(id)
+        );
     }
     assert_eq!(state_of(&world, 0, "sg-relay-1"), "up");
     let one = request(of_node("hk-relay-1"), OverrideAction::Undrain, None);
@@ -560,7 +568,7 @@ fn overrides_with_unknown_keys_are_ignored_and_kept() {
     world.elect();
     world.settle();
     for controller in &world.controllers {
-        assert_eq!(controller.state.overrides().count(), 0);
+        assert_eq!(query::overrides(&controller.state).count(), 0);
     }
     assert!(
         keys.iter()
@@ -583,19 +591,20 @@ fn nets_are_stored_and_distributed() {
     world.settle();
     let second = world.elect();
     let state = &mut world.controllers[second].state;
-    assert_eq!(state.view_nodes()[0].info.nets, nets);
+    assert_eq!(query::view_nodes(state)[0].info.nets, nets);
     assert_eq!(
-        state.relays_for_nodes()[0].nets[0].addresses,
+        query::relays_for_nodes(state)[0].nets[0].addresses,
         nets[0].addresses
     );
-    assert!(state.current_directory().whole().nodes[0].nets[0].tcp);
+    let directory = state.delivery_mut().current_directory();
+    assert!(directory.whole().nodes[0].nets[0].tcp);
 }
 
 #[test]
 fn links_of_a_node_without_a_session_are_seen_by_its_neighbours() {
     let (mut world, [bj, hk, sg, edge]) = backbone();
     let seen = |world: &World| {
-        let node = world.controllers[0].state.view_members().remove(0);
+        let node = query::view_members(&world.controllers[0].state).remove(0);
         (node.up, node.links_up)
     };
     world.input(0, Input::Disconnected(bj));

@@ -85,7 +85,11 @@ fn beside_older_nodes_a_path_policy_applies_from_the_next_claim_on() {
     let view = request(&mut world, 0, "class", lecture).unwrap();
     let paths = view.policy.unwrap().paths.unwrap();
     assert_eq!((paths.number, paths.residency.len()), (2, 2));
-    let stored = world.state().path_policy_of(&room("class")).unwrap();
+    let stored = world
+        .state()
+        .policies
+        .path_policy_of(&room("class"))
+        .unwrap();
     assert_eq!(stored.terms().deadline_ms, 400);
     // The default class needs no policy.
     let any = PathPolicyChange {
@@ -103,7 +107,9 @@ fn policy_class_keeps_its_number_after_a_takeover() {
     request(&mut world, 0, "one", within(&[b"SG"])).unwrap();
     let before = class(request(&mut world, 0, "two", within(&[b"CN"])).unwrap());
     let next = world.elect();
-    let known = world.controllers[next].state.router().classes().get(before);
+    let known = query::router(&world.controllers[next].state)
+        .classes()
+        .get(before);
     assert_eq!(known.unwrap().residency, [*b"CN"].into());
     let again = request(&mut world, next, "three", within(&[b"CN"])).unwrap();
     assert_eq!(class(again), before);
@@ -166,7 +172,7 @@ fn unused_classes_are_reclaimed_and_used_ones_keep_their_numbers() {
     assert_eq!(class(request(&mut world, 0, "again", nth(9)).unwrap()), 10);
     world.advance_with_heartbeats(&conns, 120);
     let numbers = |state: &State| -> Vec<u8> {
-        let classes = state.router().classes().iter();
+        let classes = query::router(state).classes().iter();
         classes.map(|(number, _)| number).collect()
     };
     assert_eq!(numbers(world.state()), [0, 1, 10, 63]);
@@ -205,12 +211,12 @@ fn on_a_large_backbone_only_the_modes_of_finished_classes_are_deleted() {
     let kept = |world: &mut World| {
         world.advance_with_heartbeats(&[relays[0], relays[1], relays[2], edge], 130);
         let names = ["brief", "by-operator", "class", "confined", "finished"];
-        names.map(|name| world.state().requested_policy(&room(name)).is_some())
+        names.map(|name| query::requested_policy(world.state(), &room(name)).is_some())
     };
     assert_eq!(kept(&mut world), [true; 5]);
     for n in 0..4_200 {
         create(&mut world, &format!("later-{n}"), &lecture, None);
     }
-    assert_eq!(world.state().view_policies(None).len(), 4_205);
+    assert_eq!(query::view_policies(world.state(), None).len(), 4_205);
     assert_eq!(kept(&mut world), [true, true, true, true, false]);
 }

@@ -90,11 +90,11 @@ fn report(world: &mut World, index: usize, conn: Conn, ids: &[GroupId], report: 
 
 fn view(world: &World, index: usize, name: &str) -> RoomPolicy {
     let state = &world.controllers[index].state;
-    state.view_policy(&room(name)).expect("it is known")
+    query::view_policy(state, &room(name)).expect("it is known")
 }
 
 fn group_of(world: &World, name: &str) -> GroupId {
-    let group = world.state().view_room(&room(name)).expect("it is there");
+    let group = query::view_room(world.state(), &room(name)).expect("it is there");
     key::parse_generation(&group.group.expect("a group")).expect("a name")
 }
 
@@ -234,14 +234,12 @@ fn policy_of_a_room_that_is_not_open_applies_when_it_opens() {
     report(&mut world, 0, relays[0], &ids, policy_report);
     assert_eq!(view(&world, 0, "clas").state, PolicyState::NotOpen);
     // The policy stays when the room is closed.
-    let names: Vec<String> = world
-        .state()
-        .view_policies(Some(&Tenant::default_tenant()))
+    let names: Vec<String> = query::view_policies(world.state(), Some(&Tenant::default_tenant()))
         .into_iter()
         .map(|view| view.room)
         .collect();
     assert_eq!(names, ["clas"]);
-    assert!(world.state().view_policy(&room("other")).is_err());
+    assert!(query::view_policy(world.state(), &room("other")).is_err());
 }
 
 #[test]
@@ -326,7 +324,7 @@ fn policy_is_refused_without_store_or_above_the_limit() {
     world.store_cut = false;
     world.lead(0, true);
     world.settle();
-    world.controllers[0].state.limits.policies = 1;
+    world.controllers[0].state.cx.limits.policies = 1;
     request(&mut world, "class", Some(messages(10)));
     let id = request_at(&mut world, 0, "other", Some(messages(10)));
     let why = refused(&mut world, 0, id);
@@ -375,7 +373,10 @@ fn relays_and_edges_learn_of_a_removed_tenants_policy_before_it_is_deleted() {
 
     let applied = in_effect(&world, "class", Some(LIMITS));
     report(&mut world, 0, relays[0], &ids, applied);
-    world.controllers[0].state.delete_reset_policies();
+    world.controllers[0]
+        .state
+        .policies_mut()
+        .delete_reset_policies();
     world.controllers[0].drain();
     world.settle();
     assert_eq!(stored(&world), 0);

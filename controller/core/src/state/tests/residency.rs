@@ -76,7 +76,7 @@ impl Backbone {
     }
 
     fn group(&self) -> GroupId {
-        let group = self.world.state().group_of_room(&room("class"));
+        let group = query::group_of_room(self.world.state(), &room("class"));
         group.expect("it is placed")
     }
 
@@ -103,7 +103,7 @@ impl Backbone {
             reason: String::new(),
             owner: String::new(),
         };
-        match self.world.state().plan_default_policy(&request) {
+        match query::plan_default_policy(self.world.state(), &request) {
             Err(RequestError::Refused(why)) => why,
             other => panic!("{other:?}"),
         }
@@ -244,13 +244,16 @@ fn a_removed_tenants_residency_confines_a_log_until_its_room_is_gone() {
         let terms = backbone.message_terms("hk-edge-1");
         assert!(terms.binds_all && terms.residency == [*b"HK"], "{terms:?}");
         let world = &mut backbone.world;
-        assert_eq!(world.state().orphaned_room(&tenant), Some(room("class")));
+        assert_eq!(
+            query::orphaned_room(world.state(), &tenant),
+            Some(room("class"))
+        );
 
         world.receive(edge, NodeMessage::Unwatch(room("class")));
         // One sweep deletes the idle room, and the next its policy.
         world.advance(Duration::from_secs(3_600));
         world.advance(Duration::from_secs(60));
-        assert_eq!(world.state().orphaned_room(&tenant), None);
+        assert_eq!(query::orphaned_room(world.state(), &tenant), None);
         assert!(!world.keys().iter().any(|key| own.ends_with(key)));
     }
 }
@@ -279,7 +282,7 @@ fn a_group_without_a_quorum_gets_no_new_room_and_is_recovered_from_its_survivor(
     world.advance_with_heartbeats(&Vec::from_iter(conns.values().copied()), 20);
     world.watch(conns["hk-edge-1"], "new");
     world.settle();
-    let new = world.state().group_of_room(&room("new")).unwrap();
+    let new = query::group_of_room(world.state(), &room("new")).unwrap();
     assert_ne!(stored(world, new).region, stored(world, id).region);
 
     assert_eq!(recover(world), Ok(true));

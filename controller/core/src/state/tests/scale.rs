@@ -8,11 +8,11 @@ fn nothing_waits_for_a_computation_of_routes() {
     let relay = world.join("hk-relay-1", 1, 0);
     let edge = world.join("hk-edge-1", 1, 0);
     world.advance(Duration::from_millis(300));
-    world.controllers[0].state.limits.inline_pairs = 0;
+    world.controllers[0].state.cx.limits.inline_pairs = 0;
     world.receive(relay, NodeMessage::Links(vec![report("hk-edge-1", 1)]));
     world.receive(edge, NodeMessage::Links(vec![report("hk-relay-1", 1)]));
     world.advance(Duration::from_millis(300));
-    assert!(world.state().is_computing());
+    assert!(query::is_computing(world.state()));
     let edge = world.join("hk-edge-1", 1, 0);
 
     let watch = NodeMessage::Watch {
@@ -29,7 +29,7 @@ fn nothing_waits_for_a_computation_of_routes() {
     );
     assert_eq!(world.room_sent(edge, "class").unwrap().streams.len(), 1);
     let late = world.join("sg-relay-1", 1, 0);
-    assert!(world.state().is_connected(&node("sg-relay-1")));
+    assert!(query::is_connected(world.state(), &node("sg-relay-1")));
     assert_eq!(world.table(edge), None);
 
     let finish = |world: &mut World| {
@@ -65,9 +65,7 @@ fn a_new_leader_knows_the_directory_that_nodes_hold() {
     let held = held.unwrap();
     let second = world.elect();
     world.settle();
-    let known = world.controllers[second]
-        .state
-        .recent_directory(held.digest);
+    let known = query::recent_directory(&world.controllers[second].state, held.digest);
     assert_eq!(known.map(|it| it.whole()), Some(held));
 }
 

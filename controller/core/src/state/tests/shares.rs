@@ -6,13 +6,13 @@ use super::{
     groups::{hong_kong, reconcile, relay_with_disk},
     *,
 };
-use crate::state::{key::PlatformKey, policies::MAX_PER_RELAY, pool::Pool};
+use crate::state::{groups::pool::Pool, key::PlatformKey, policies::MAX_PER_RELAY};
 
 fn add_tenants(world: &mut World) {
     for tenant in ["greedy", "modest"] {
-        let (now, key) = (world.now(), PlatformKey::Tenant(tenant.parse().unwrap()));
+        let key = PlatformKey::Tenant(tenant.parse().unwrap());
         let state = &mut world.controllers[0].state;
-        state.platform_stored(now, key, Some(TENANT));
+        state.platform_stored(key, Some(TENANT));
     }
 }
 
@@ -31,11 +31,11 @@ fn open(world: &mut World, edge: Conn, tenant: &str, number: usize) -> bool {
         members: 1,
     };
     world.receive(edge, watch);
-    !world.state().edges_of(&room).is_empty()
+    !query::edges_of(world.state(), &room).is_empty()
 }
 
 fn usage(world: &World, name: &str) -> (usize, Option<String>) {
-    let mut all = world.state().view_limits().into_iter();
+    let mut all = query::view_limits(world.state()).into_iter();
     let usage = all.find(|usage| usage.name == name).unwrap();
     (usage.used, usage.largest_tenant)
 }
@@ -47,7 +47,7 @@ fn rooms_are_left_for_other_tenants_and_the_edge_keeps_its_session() {
     for name in ["open rooms", "rooms per node"] {
         let (mut world, _, edge) = hong_kong();
         add_tenants(&mut world);
-        let limits = &mut world.controllers[0].state.limits;
+        let limits = &mut world.controllers[0].state.cx.limits;
         match name {
             "open rooms" => limits.rooms = 50,
             _ => limits.rooms_per_node = 50,
@@ -68,7 +68,7 @@ fn a_relay_at_its_limit_still_gets_the_policies_of_other_tenants() {
     reconcile(&mut world);
     let state = &mut world.controllers[0].state;
     let (modest, placed) = state.rooms.first_key_value().unwrap();
-    let (modest, group) = (modest.clone(), placed.group);
+    let (modest, placed) = (modest.clone(), placed.resource());
     let policy =
         r#"{"v": 1, "word": "0.1", "messages": 5, "reason": "", "owner": "", "since_ms": 1}"#;
     let greedy = (0..=MAX_PER_RELAY).map(|n| RoomName {
@@ -76,17 +76,19 @@ fn a_relay_at_its_limit_still_gets_the_policies_of_other_tenants() {
         room: n.to_string().parse().unwrap(),
     });
     for name in greedy.chain([modest]) {
-        state.rooms.entry(name.clone()).or_default().group = group;
+        state.rooms.stored(name.clone(), placed.clone());
         let policy = Some(longspan_store::decode(policy).expect("a policy"));
-        state.policy_stored(state.now, name, policy);
+        state.policy_stored(name, policy);
     }
-    state.reconcile_policies(state.now);
-    let sent = &state.nodes[&node("hk-relay-1")].policies_sent.policies;
+    state.reconcile_policies();
+    let sent = &state.delivery.recipients()[&node("hk-relay-1")]
+        .policies_sent
+        .policies;
     assert!(sent.iter().any(|policy| policy.tenant == "modest"));
     // Its further changes do not each cost a push of the whole list.
     let changed = Some(longspan_store::decode(policy).expect("a policy"));
-    state.policy_stored(state.now, room("another"), changed);
-    assert!(state.policies.due() > Some(state.now.time));
+    state.policy_stored(room("another"), changed);
+    assert!(state.policies.due() > Some(state.cx.now.time));
     let expected = (MAX_PER_RELAY, Some("greedy".into()));
     assert_eq!(usage(&world, "policies per relay"), expected);
 }
@@ -102,17 +104,17 @@ fn a_tenant_that_keeps_changing_its_residency_leaves_groups_to_others() {
     }
     world.settle();
     add_tenants(&mut world);
-    world.controllers[0].state.limits.groups = 60;
+    world.controllers[0].state.cx.limits.groups = 60;
     let mut confine = |tenant: &str, letter: char| {
         let pool = Pool {
             region: "hk".parse().unwrap(),
             residency: ["HK".into(), format!("A{letter}")].into(),
         };
-        let (now, before) = (world.now(), world.state().group_ids().len());
+        let before = world.state().groups.ids().len();
         let state = &mut world.controllers[0].state;
-        state.request_groups(now, &pool, &tenant.parse().unwrap());
+        state.groups_mut().request(&pool, &tenant.parse().unwrap());
         reconcile(&mut world);
-        world.state().group_ids().len() > before
+        world.state().groups.ids().len() > before
     };
     assert_eq!(('A'..'M').filter(|n| confine("greedy", *n)).count(), 8);
     assert!(confine("modest", 'Z'));
@@ -129,7 +131,7 @@ fn journals_are_evicted_only_while_no_relay_is_older() {
         join.node.features = features;
         world.join_with(0, join);
         reconcile(&mut world);
-        let sent = |name| world.state().nodes.get(&node(name));
+        let sent = |name| world.state().delivery.recipients().get(&node(name));
         ["hk-relay-1", "hk-relay-2"].map(|name| Some(sent(name)?.tenancy_sent.clone()))
     };
     assert!(

@@ -74,7 +74,7 @@ fn the_leader_applies_what_is_lost_until_that_is_accepted() {
         "it is stored again"
     );
     assert_eq!(
-        world.state().view_store_loss().unwrap().kept,
+        query::view_store_loss(world.state()).unwrap().kept,
         [
             "the revocation of hk-relay-1",
             "the policy of room default/class"
@@ -83,7 +83,7 @@ fn the_leader_applies_what_is_lost_until_that_is_accepted() {
 
     assert_eq!(recover(&mut world, 0, Recovered::Store), Ok(true));
     world.advance_with_heartbeats(&[conn], 2);
-    assert!(ticket(&world).is_empty() && world.state().view_store_loss().is_none());
+    assert!(ticket(&world).is_empty() && query::view_store_loss(world.state()).is_none());
     assert!(!is_refused(&mut world, "hk-relay-1") && is_refused(&mut world, "hk-relay-2"));
 }
 
@@ -100,7 +100,7 @@ fn a_new_leader_notices_one_lost_audit_record_and_its_successor_knows() {
         })
     };
     world.join_with(0, edge(told(7)));
-    assert_eq!(world.state().view_store_loss(), None);
+    assert_eq!(query::view_store_loss(world.state()), None);
 
     let conn = world.join_with(0, edge(told(8)));
     let first = &world.controllers[0].pushed[&conn][0];
@@ -109,7 +109,10 @@ fn a_new_leader_notices_one_lost_audit_record_and_its_successor_knows() {
         tenant: "school".parse().unwrap(),
         ..room("math")
     };
-    assert!(world.state().check_tenant_is_known(&lost).is_err());
+    let State {
+        store, policies, ..
+    } = world.state();
+    assert!(store.check_tenant_is_known(policies, &lost).is_err());
     world.input(0, Input::EraRaised(1));
     world.settle();
 
@@ -117,7 +120,7 @@ fn a_new_leader_notices_one_lost_audit_record_and_its_successor_knows() {
     assert_eq!(recover(&mut world, next, Recovered::Store), Ok(true));
     // It was behind a closed border all along.
     world.join_with(next, edge(told(8)));
-    assert_eq!(world.controllers[next].state.view_store_loss(), None);
+    assert_eq!(query::view_store_loss(&world.controllers[next].state), None);
 }
 
 #[test]

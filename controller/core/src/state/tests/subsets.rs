@@ -119,10 +119,10 @@ fn an_edge_gets_the_origin_and_the_paths_to_it_before_the_room_and_until_it_has_
     let origin = conns.keys().find(is_unknown).unwrap();
     world.claim(origin, ("class", "teacher"), "ann").unwrap();
 
-    world.controllers[0].state.limits.inline_pairs = 0;
+    world.controllers[0].state.cx.limits.inline_pairs = 0;
     world.receive(conns["bj-edge-0"], NodeMessage::Links(Vec::new()));
     world.advance(Duration::from_millis(300));
-    assert!(world.state().is_computing());
+    assert!(query::is_computing(world.state()));
     world.watch(viewer, "class");
     use to_node::Message::{Directory, Room, Table};
     let pushed = &world.controllers[0].pushed[&viewer][..];

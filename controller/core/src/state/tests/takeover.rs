@@ -66,7 +66,9 @@ fn new_leader_starts_with_the_paths_in_use() {
         "nodes see that somebody leads"
     );
     assert_eq!(way(&answer), used, "and go on as before");
-    let switches = world.controllers[second].state.router().switches().count();
+    let switches = query::router(&world.controllers[second].state)
+        .switches()
+        .count();
     assert_eq!(switches, 0);
 }
 
@@ -92,7 +94,7 @@ fn no_path_is_reported_lost_before_its_edge_has_reported_links() {
     (joins.held, joins.carries) = (Some(held), true);
     world.join_with(second, joins);
     triangle(&mut world, second, None);
-    let router = world.controllers[second].state.router();
+    let router = query::router(&world.controllers[second].state);
     assert_eq!(router.switches().next(), None);
 }
 

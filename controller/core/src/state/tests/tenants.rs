@@ -45,7 +45,7 @@ fn a_tenants_key_reaches_no_relay_and_no_older_edge() {
     };
     assert_eq!(sent(edge), [to_node::Message::Keyring(keyring)]);
     assert_eq!((sent(older), sent(relay)), (vec![], vec![]));
-    assert_eq!(world.state().older_edges(), ["hk-edge-1"]);
+    assert_eq!(query::older_edges(world.state()), ["hk-edge-1"]);
 }
 
 #[test]
@@ -53,11 +53,11 @@ fn a_room_beyond_the_quota_opens_when_another_falls_out_of_use() {
     let mut world = World::new();
     let edge = world.join("hk-edge-1", 1, 0);
     world.settle();
-    let (now, tenant) = (world.now(), PlatformKey::Tenant(room("math").tenant));
+    let tenant = PlatformKey::Tenant(room("math").tenant);
     let resource = r#"{"v": 1, "created_ms": 1, "quotas": {"rooms": 1}}"#;
     world.controllers[0]
         .state
-        .platform_stored(now, tenant, Some(resource));
+        .platform_stored(tenant, Some(resource));
     let join = |world: &mut World, name, members| {
         let (room, viewers) = (room(name), 0);
         world.receive(
@@ -115,8 +115,11 @@ fn what_was_deleted_while_the_store_was_lost_is_forgotten() {
         world.input(0, Input::StoreLost("cut".into()));
         world.engine.commit(&Txn { compares, writes }).unwrap();
         world.lead(0, false);
-        let has_control = world.state().room_resource(&room("math")).is_some();
-        (world.state().router_overrides().tariffs.len(), has_control)
+        let has_control = world.state().policies.control(&room("math")).is_some();
+        (
+            query::router_overrides(world.state()).tariffs.len(),
+            has_control,
+        )
     };
     let put = |key| Write::put(key, r#"{"v": 1}"#.into());
     assert_eq!(change_unnoticed(put), (1, true));
@@ -130,7 +133,7 @@ fn no_erasure_is_sent_to_an_older_node_or_to_a_group_with_one() {
     upgraded.node.features = features::announced();
     world.join_with(0, upgraded);
     world.settle();
-    let targets = world.state().erasure_targets();
+    let targets = query::erasure_targets(world.state());
     assert!(!targets.groups.is_empty());
     for obstacle in targets.groups.values() {
         assert!(obstacle.as_ref().unwrap().ends_with("an older release"));
@@ -138,5 +141,5 @@ fn no_erasure_is_sent_to_an_older_node_or_to_a_group_with_one() {
     for (id, node) in &targets.nodes {
         assert_eq!(node.obstacle.is_none(), id.as_str() == "sg-edge-1", "{id}");
     }
-    assert!(world.state().obstacle_to_clearing(&room("class")).is_some());
+    assert!(query::obstacle_to_clearing(world.state(), &room("class")).is_some());
 }

@@ -69,5 +69,8 @@ fn without_a_secret_nobody_needs_a_ticket() {
     let sent = sent(&world, edge);
     let is_room = |m: &&to_node::Message| matches!(m, to_node::Message::Room(_));
     assert!(!sent.is_empty() && sent.iter().all(is_room));
-    assert_eq!(world.state().ticket_keys(), Vec::<bytes::Bytes>::new());
+    assert_eq!(
+        world.state().delivery.ticket_keys(),
+        Vec::<bytes::Bytes>::new()
+    );
 }

@@ -80,7 +80,7 @@ fn trace_compares_route_tables_with_reported_paths() {
     let id = world.next_id();
     world.input(0, Input::Trace(id, room("klass")));
     assert_eq!(world.controllers[0].trace_answers[&id], None);
-    let actual = world.state().no_room(&room("klass"));
+    let actual = query::no_room(world.state(), &room("klass"));
     assert_eq!(
         actual,
         RequestError::NotFound {

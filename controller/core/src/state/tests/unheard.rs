@@ -16,7 +16,7 @@ fn without(lost: &[usize]) -> World {
 fn a_region_that_is_cut_off_keeps_its_room_for_two_hours_also_under_a_new_leader() {
     let mut world = without(&[0, 3, 4]);
     let next = world.elect();
-    let partition = world.controllers[next].state.view_partition().unwrap();
+    let partition = query::view_partition(&world.controllers[next].state).unwrap();
     assert_eq!(
         (partition.regions, partition.rooms),
         (vec!["hk".into()], vec!["default/class".into()])
@@ -32,19 +32,22 @@ fn a_region_that_is_cut_off_keeps_its_room_for_two_hours_also_under_a_new_leader
 #[test]
 fn edges_that_have_failed_beside_their_relay_or_are_removed_are_not_waited_for() {
     let world = without(&[3, 4]);
-    assert!(!world.state().is_unheard(&room("class")) && world.state().view_partition().is_none());
+    assert!(
+        !query::is_unheard(world.state(), &room("class"))
+            && query::view_partition(world.state()).is_none()
+    );
 
     let mut world = without(&[0, 3, 4]);
     for edge in ["hk-edge-1", "hk-edge-2"] {
-        assert!(world.state().is_unheard(&room("class")));
+        assert!(query::is_unheard(world.state(), &room("class")));
         change(&mut world, edge, MembershipAction::Remove).unwrap();
     }
-    assert!(!world.state().is_unheard(&room("class")));
+    assert!(!query::is_unheard(world.state(), &room("class")));
 }
 
 #[test]
 fn an_edge_that_gets_through_does_not_end_the_partition() {
-    let partition = without(&[0, 3]).state().view_partition().unwrap();
+    let partition = query::view_partition(without(&[0, 3]).state()).unwrap();
     assert_eq!(partition.nodes, ["hk-edge-1", "hk-relay-1"]);
 }
 
@@ -56,12 +59,12 @@ fn removing_a_cut_off_relay_warns_of_the_classes_of_its_region() {
         reason: String::new(),
         owner: String::new(),
     };
-    let impact = without(&[0, 3, 4]).state().membership_impact(&remove);
+    let impact = query::membership_impact(without(&[0, 3, 4]).state(), &remove);
     assert_eq!(impact.unwrap().unwrap().rooms, ["default/class"]);
 }
 
 #[test]
 fn relays_that_fail_beside_working_edges_are_no_partition() {
-    let partition = without(&[0, 1, 2]).state().view_partition().unwrap();
+    let partition = query::view_partition(without(&[0, 1, 2]).state()).unwrap();
     assert_eq!(partition.regions, ["jp", "sg"]);
 }

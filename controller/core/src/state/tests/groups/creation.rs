@@ -38,7 +38,7 @@ fn first_room_of_a_region_creates_its_groups() {
         world.watch(edge, &format!("room-{n}"));
     }
     reconcile(&mut world);
-    let rooms = world.state().view_rooms();
+    let rooms = query::view_rooms(world.state());
     let groups: BTreeSet<String> = rooms.iter().map(|r| r.group.clone().unwrap()).collect();
     assert_eq!(groups.len(), 3);
     assert_eq!(all_stored(&world).len(), 3);
@@ -196,7 +196,7 @@ fn group_limit_is_enforced_and_deleted_resources_are_restored() {
     flood.groups = (0..limit + 10).map(group).collect();
     world.join_with(0, flood);
     reconcile(&mut world);
-    assert_eq!(world.state().counts().groups[0], limit);
+    assert_eq!(query::counts(world.state()).groups[0], limit);
     let events = world.controllers[0].events.iter();
     let refused = events.filter_map(|event| match event {
         Event::GroupsRefused { groups, reason, .. } => Some((*groups, reason.clone())),

@@ -114,7 +114,7 @@ pub fn led_groups() -> (World, [Conn; 3], Conn, Vec<GroupId>) {
 }
 
 fn view(world: &World, index: usize, id: GroupId) -> api::Group {
-    let all = world.controllers[index].state.view_groups();
+    let all = query::view_groups(&world.controllers[index].state);
     let found = all.into_iter().find(|group| group.group == id.to_string());
     found.expect("it is known")
 }
@@ -138,7 +138,7 @@ fn set_override(world: &mut World, target: &str, action: OverrideAction) {
 const DRAIN: OverrideAction = OverrideAction::Set(OverrideKind::Drain { deadline_ms: 0 });
 
 fn state_of(world: &World, id: &str) -> String {
-    let nodes = world.state().view_nodes();
+    let nodes = query::view_nodes(world.state());
     let found = nodes.iter().find(|n| *n.info.id == *id);
     found.expect("it is known").state.to_string()
 }

@@ -146,7 +146,7 @@ fn relay_with_a_new_disk_becomes_a_new_member() {
     assert_eq!((new.number, new.disk), (5, 23));
     // The leader's last report is older than the fourth member, which may have joined by now.
     assert_eq!(numbers(&group).1, [lost, 4]);
-    let rooms = world.state().view_rooms();
+    let rooms = query::view_rooms(world.state());
     assert!(rooms[0].group.is_some());
     let first = member_number(&world, id, "hk-relay-1");
     let voters: Vec<u64> = numbers(&group).0;
@@ -193,16 +193,14 @@ fn no_member_is_replaced_without_leader_or_majority() {
     let waits = view(&world, 0, id).waits.unwrap();
     assert!(waits.contains("2 of 3 members are lost"), "{waits}");
     assert!(waits.contains("hk-relay-1 is down"), "{waits}");
-    assert_eq!(world.state().counts().groups[0], 3);
-    assert!(world.state().counts().groups[1] + world.state().counts().groups[2] >= 2);
+    assert_eq!(query::counts(world.state()).groups[0], 3);
+    assert!(query::counts(world.state()).groups[1] + query::counts(world.state()).groups[2] >= 2);
 }
 
 #[test]
 fn draining_relay_leaves_its_groups_even_without_a_replacement() {
     let (mut world, relays, _, ids) = led_groups();
-    let leads = world
-        .state()
-        .view_nodes()
+    let leads = query::view_nodes(world.state())
         .into_iter()
         .find(|n| *n.info.id == *"hk-relay-1");
     assert_eq!(leads.map(|n| (n.groups.len(), n.leads)), Some((3, 3)));
@@ -214,7 +212,7 @@ fn draining_relay_leaves_its_groups_even_without_a_replacement() {
         assert_eq!(group.members.len(), 2, "nobody else is there");
         assert_eq!(group.leaving[0].node.as_str(), "hk-relay-1");
     }
-    let plan = world.state().view_drain(&node("hk-relay-1")).unwrap();
+    let plan = query::view_drain(world.state(), &node("hk-relay-1")).unwrap();
     assert_eq!(plan.groups.len(), 3);
     let ended: Vec<GroupStatus> = ids
         .iter()
@@ -250,7 +248,7 @@ fn draining_relay_leaves_its_groups_even_without_a_replacement() {
 fn a_drain_is_warned_of_what_no_other_relay_can_take_over() {
     let (mut world, ..) = led_groups();
     let warnings = |world: &World| {
-        let plan = world.state().view_drain(&node("hk-relay-1")).unwrap();
+        let plan = query::view_drain(world.state(), &node("hk-relay-1")).unwrap();
         plan.warnings.join("\n")
     };
     let expect = |world: &World, part: &str| {

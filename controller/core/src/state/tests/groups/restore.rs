@@ -188,7 +188,7 @@ fn copied_disks_and_false_reports_are_ignored() {
     report_status(&mut world, 0, edge, vec![lie]);
     assert_eq!(view(&world, 0, ids[0]).leader, Some(node("hk-relay-1")));
     assert_eq!(stored(&world, ids[0]).revision, 1);
-    let nodes = world.state().view_nodes();
+    let nodes = query::view_nodes(world.state());
     let seen = nodes.iter().find(|n| *n.info.id == *"hk-relay-9").unwrap();
     assert_eq!(seen.disk, None);
     assert!(

@@ -1,0 +1,368 @@
+//! Claims of streams: each stream has one publisher, under a generation that nobody had before.
+//!
+//! A claim reads the last generation that was granted and commits the next one on condition that no other
+//! was granted in between. Claims of one stream are processed one after another, those of different streams
+//! concurrently.
+
+mod generations;
+mod restore;
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+use longspan_proto::{
+    ids::{Generation, NodeId, RoomName, Stream},
+    wire::Role,
+};
+use longspan_store::{Error, Revision, Write};
+
+use super::{
+    Claim, ClaimError, Granted, Output, RequestId, StoreCall, StoreReply,
+    calls::Purpose,
+    context::Context,
+    key::Key,
+    nodes::{Node, Nodes},
+    policies::Policies,
+    resource,
+    rooms::{Rooms, StreamName},
+    store::Store,
+};
+
+/// How often a claim is repeated because the store has changed. Each attempt is two calls.
+const MAX_ATTEMPTS: u32 = 5;
+
+#[derive(Debug, Default)]
+pub(crate) struct Claims {
+    queues: HashMap<StreamName, Queue>,
+    /// Claims in all queues.
+    waiting: usize,
+    /// Generations whose commit may have happened although the publisher was refused or has left. Their
+    /// resources are deleted when they appear.
+    uncertain: HashMap<StreamName, BTreeSet<Generation>>,
+}
+
+/// [`Claims`] during a change, with the parts that it reads.
+pub(crate) struct ClaimsMut<'a> {
+    pub claims: &'a mut Claims,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub policies: &'a Policies,
+}
+
+/// The claims of one stream. The first is being processed.
+#[derive(Debug, Default)]
+struct Queue {
+    claims: VecDeque<(RequestId, Claim)>,
+    step: Step,
+    /// Store calls made for the first claim.
+    calls: u32,
+}
+
+/// What the first claim waits for.
+#[derive(Debug, Default)]
+enum Step {
+    #[default]
+    Idle,
+    /// The edge's lease is not in the store yet.
+    Lease,
+    Reading,
+    Committing(resource::Stream, Vec<Write>),
+    /// The stream's resource is being restored.
+    Occupied,
+}
+
+/// An edge whose lease has to be created before its claim can continue.
+pub(crate) struct Unleased(pub NodeId);
+
+/// What the store's reply means for a stream's first claim.
+pub(crate) enum Progress {
+    /// Its generation is committed, by these writes.
+    Committed(Box<(Claim, resource::Stream)>, Vec<Write>, Revision),
+    /// It starts again.
+    Conflict,
+    /// It starts again, because this edge's lease has ended.
+    LeaseLost(NodeId),
+    Failed(ClaimError),
+}
+
+impl Claims {
+    /// The streams for which claims are being processed.
+    pub(crate) fn waiting_for(&self) -> impl Iterator<Item = (&RoomName, &Stream)> {
+        let queues = self
+            .queues
+            .iter()
+            .filter(|(_, queue)| !queue.claims.is_empty());
+        queues.map(|((room, stream), _)| (room, stream))
+    }
+
+    pub(crate) fn is_busy(&self, room: &RoomName, stream: &Stream) -> bool {
+        let queue = self.queues.get(&(room.clone(), stream.clone()));
+        queue.is_some_and(|queue| !matches!(queue.step, Step::Idle))
+    }
+
+    /// Holds back claims while the stream's resource is being restored.
+    pub(crate) fn occupy(&mut self, room: &RoomName, stream: &Stream) {
+        let queue = self.queues.entry((room.clone(), stream.clone()));
+        queue.or_default().step = Step::Occupied;
+    }
+
+    pub(crate) fn mark_uncertain(&mut self, room: RoomName, stream: Stream, of: Generation) {
+        self.uncertain.entry((room, stream)).or_default().insert(of);
+    }
+
+    pub(crate) fn clear_uncertain(&mut self, room: &RoomName, stream: &Stream) {
+        self.uncertain.remove(&(room.clone(), stream.clone()));
+    }
+
+    pub(crate) fn is_uncertain(&self, room: &RoomName, stream: &Stream, of: Generation) -> bool {
+        let uncertain = self.uncertain.get(&(room.clone(), stream.clone()));
+        uncertain.is_some_and(|uncertain| uncertain.contains(&of))
+    }
+
+    fn pop(&mut self, name: &StreamName) {
+        if let Some(queue) = self.queues.get_mut(name)
+            && queue.claims.pop_front().is_some()
+        {
+            self.waiting -= 1;
+        }
+    }
+}
+
+impl ClaimsMut<'_> {
+    pub fn claim(&mut self, id: RequestId, claim: Claim) -> Option<Unleased> {
+        let limit = self.cx.limits.commits;
+        let checked = match self.claims.waiting >= limit {
+            true => Err(ClaimError::Unavailable(format!(
+                "the limit of {limit} claims waiting for the store is reached"
+            ))),
+            false => self.check_claim(&claim),
+        };
+        if let Err(why) = checked {
+            self.cx.output(Output::AnswerClaim(id, Err(why)));
+            return None;
+        }
+        let (room, stream) = (claim.room.clone(), claim.stream.clone());
+        let queue = self.claims.queues.entry((room.clone(), stream.clone()));
+        queue.or_default().claims.push_back((id, claim));
+        self.claims.waiting += 1;
+        if self.claims.is_busy(&room, &stream) {
+            return None;
+        }
+        self.next_claim((room, stream))
+    }
+
+    fn check_claim(&self, claim: &Claim) -> Result<(), ClaimError> {
+        if claim.stream.is_reserved() {
+            return Err(ClaimError::Reserved(claim.stream.clone()));
+        }
+        let node = self.nodes.get(&claim.edge);
+        let is_owner = |node: &Node| {
+            // A claim that was delayed on a broken connection has been repeated on the next.
+            let is_stale = node
+                .conn
+                .zip(claim.conn)
+                .is_some_and(|(now, then)| now != then);
+            node.lease == claim.session && node.info.role == Role::Edge && !is_stale
+        };
+        if !node.is_some_and(is_owner) {
+            return Err(ClaimError::NoSession {
+                session: claim.session,
+                edge: claim.edge.clone(),
+            });
+        }
+        match self.rooms.get(&claim.room) {
+            None if !self.rooms.admits_room(self.cx, self.policies, &claim.room) => {
+                return Err(ClaimError::Limit {
+                    what: "rooms",
+                    limit: self.cx.limits.rooms,
+                });
+            }
+            None => {}
+            Some(room) => match room.streams.get(&claim.stream) {
+                Some(published) if published.resource.identity != claim.identity => {
+                    return Err(ClaimError::Held {
+                        room: claim.room.clone(),
+                        stream: claim.stream.clone(),
+                        origin: published.resource.origin.clone(),
+                    });
+                }
+                None if room.streams.len() >= self.cx.limits.streams_per_room => {
+                    return Err(ClaimError::Limit {
+                        what: "streams per room",
+                        limit: self.cx.limits.streams_per_room,
+                    });
+                }
+                _ => {}
+            },
+        }
+        self.check_publishing_edge(&claim.room, &claim.edge)?;
+        self.store
+            .check_tenant_is_known(self.policies, &claim.room)?;
+        self.check_publishers(&claim.room, &claim.stream)?;
+        match self.store.refuses("no stream can be claimed now") {
+            Some(why) => Err(ClaimError::Unavailable(why)),
+            None => Ok(()),
+        }
+    }
+
+    /// Starts to process the first claim in a stream's queue.
+    pub fn next_claim(&mut self, name: StreamName) -> Option<Unleased> {
+        loop {
+            let queue = self.claims.queues.get_mut(&name)?;
+            queue.step = Step::Idle;
+            queue.calls = 0;
+            let Some((id, claim)) = queue.claims.front().cloned() else {
+                self.claims.queues.remove(&name);
+                return None;
+            };
+            match self.check_claim(&claim) {
+                Ok(()) => break,
+                Err(why) => {
+                    self.cx.output(Output::AnswerClaim(id, Err(why)));
+                    self.claims.pop(&name);
+                }
+            }
+        }
+        self.read_generation(name)
+    }
+
+    /// The first step: reads the last generation.
+    pub fn read_generation(&mut self, name: StreamName) -> Option<Unleased> {
+        let queue = self.claims.queues.get_mut(&name)?;
+        let (_, claim) = queue.claims.front()?;
+        let edge = claim.edge.clone();
+        if !self.nodes.get(&edge).is_some_and(|n| n.has_lease) {
+            queue.step = Step::Lease;
+            return Some(Unleased(edge));
+        }
+        queue.step = Step::Reading;
+        let (room, stream) = name;
+        let key = Key::Generation(room.clone(), stream.clone()).to_string();
+        self.cx
+            .call(Purpose::Claim(room, stream), StoreCall::Read(key));
+        None
+    }
+
+    /// Continues claims that wait for an edge's lease, if it exists now.
+    pub fn resume_at(&mut self, edge: &NodeId) {
+        if !self.nodes.get(edge).is_some_and(|n| n.has_lease) {
+            return;
+        }
+        let waits = |queue: &Queue| {
+            let first = queue.claims.front();
+            matches!(queue.step, Step::Lease) && first.is_some_and(|(_, c)| c.edge == *edge)
+        };
+        let queues = self.claims.queues.iter().filter(|(_, queue)| waits(queue));
+        let names: Vec<StreamName> = queues.map(|(name, _)| name.clone()).collect();
+        for name in names {
+            self.read_generation(name);
+        }
+    }
+
+    /// The store is back: repeats claims under way. Their earlier commits may have happened.
+    pub fn resume(&mut self) -> Vec<Unleased> {
+        let mut unleased = Vec::new();
+        let names: Vec<StreamName> = self.claims.queues.keys().cloned().collect();
+        for name in names {
+            let queue = self.claims.queues.get(&name);
+            let (room, stream) = name;
+            if let Some(Step::Committing(resource, _)) = queue.map(|queue| &queue.step) {
+                let generation = resource.generation;
+                self.claims
+                    .mark_uncertain(room.clone(), stream.clone(), generation);
+            }
+            unleased.extend(self.next_claim((room, stream)));
+        }
+        unleased
+    }
+
+    /// The store has answered the call that the first claim waits for. None: there is none, or it waits for another.
+    pub fn replied(
+        &mut self,
+        name: &StreamName,
+        result: Result<StoreReply, Error>,
+    ) -> Option<Progress> {
+        let queue = self.claims.queues.get_mut(name)?;
+        let (_, claim) = queue.claims.front().cloned()?;
+        let step = std::mem::take(&mut queue.step);
+        queue.calls += 1;
+        let may_repeat = queue.calls < MAX_ATTEMPTS * 2;
+        Some(match (step, result) {
+            (Step::Reading, Ok(StoreReply::Entry(entry))) => {
+                Progress::Failed(self.commit_claim(&claim, entry.as_ref()).err()?)
+            }
+            (Step::Committing(resource, writes), Ok(StoreReply::Committed(revision))) => {
+                self.claims.clear_uncertain(&claim.room, &claim.stream);
+                Progress::Committed(Box::new((claim, resource)), writes, revision)
+            }
+            (Step::Committing(..), Err(Error::Conflict)) if may_repeat => Progress::Conflict,
+            (Step::Committing(..), Err(Error::LeaseNotFound(_))) if may_repeat => {
+                Progress::LeaseLost(claim.edge)
+            }
+            (Step::Committing(resource, _), Err(error)) => {
+                if matches!(error, Error::Unavailable(_)) {
+                    let (room, stream) = name.clone();
+                    self.claims
+                        .mark_uncertain(room, stream, resource.generation);
+                }
+                Progress::Failed(unavailable(&error))
+            }
+            (_, Err(error)) => Progress::Failed(unavailable(&error)),
+            _ => Progress::Failed(ClaimError::Unavailable("the claim was interrupted".into())),
+        })
+    }
+
+    /// Answers the first claim of a stream, and starts the next.
+    pub fn answer(
+        &mut self,
+        name: StreamName,
+        answer: Result<Granted, ClaimError>,
+    ) -> Option<Unleased> {
+        let (id, _) = self.claims.queues.get(&name)?.claims.front()?;
+        self.cx.output(Output::AnswerClaim(*id, answer));
+        self.claims.pop(&name);
+        self.next_claim(name)
+    }
+
+    /// Refuses a new stream beyond the tenant's quota.
+    fn check_publishers(&self, room: &RoomName, stream: &Stream) -> Result<(), ClaimError> {
+        let Some(quota) = self.policies.quotas(&room.tenant).publishers else {
+            return Ok(());
+        };
+        let published = self.rooms.of_tenant(&room.tenant);
+        let published =
+            published.flat_map(|(name, it)| it.streams.keys().map(move |it| (name, it)));
+        let claimed = self
+            .claims
+            .waiting_for()
+            .filter(|(it, _)| it.tenant == room.tenant);
+        let all: BTreeSet<_> = published.chain(claimed).collect();
+        if all.contains(&(room, stream)) || all.len() < quota as usize {
+            return Ok(());
+        }
+        Err(ClaimError::Limit {
+            what: "the tenant's quota of publishers",
+            limit: quota as usize,
+        })
+    }
+
+    /// Refuses a publisher at an edge that the room's residency excludes.
+    fn check_publishing_edge(&self, room: &RoomName, edge: &NodeId) -> Result<(), ClaimError> {
+        match self
+            .policies
+            .allowed_countries(room)
+            .zip(self.nodes.get(edge))
+        {
+            Some((countries, node)) if !countries.contains(&node.info.country) => {
+                let (room, edge) = (room.clone(), edge.clone());
+                Err(ClaimError::Residency { room, edge })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn unavailable(error: &Error) -> ClaimError {
+    ClaimError::Unavailable(format!("the stream cannot be claimed now: {error}"))
+}

@@ -1,0 +1,173 @@
+//! What each node is sent, and when: the directory, route tables, rooms, tickets, keys, groups and policies.
+//!
+//! It reads what the other parts have decided, and no other part reads it.
+
+pub(super) mod computation;
+mod directory;
+mod groups;
+mod rooms;
+mod subsets;
+pub(super) mod table_state;
+pub(super) mod tables;
+mod tickets;
+pub(super) mod user_keys;
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use longspan_proto::{
+    control,
+    ids::{NodeId, RoomName},
+    pace::Pace,
+    time::Time,
+    wire::ticket::Signer,
+};
+use longspan_routing::Router;
+use longspan_topology::routes::Routes;
+
+use self::{
+    directory::Directories, rooms::UpdatePacing, subsets::Subset, table_state::TableState,
+    tickets::GivenTickets, user_keys::Keys,
+};
+use super::{
+    Conn, HeldRoom,
+    context::Context,
+    grace::Grace,
+    groups::Groups,
+    key::GroupId,
+    nodes::{Node, Nodes},
+    overrides::Overrides,
+    policies::Policies,
+    rooms::Rooms,
+    store::Store,
+};
+
+#[derive(Default)]
+pub(crate) struct Delivery {
+    /// One for each node that has a session or a lease.
+    recipients: BTreeMap<NodeId, Recipient>,
+
+    directories: Directories,
+    /// The backbone has had [`large_backbone`](crate::limits::Limits::large_backbone) nodes during this term.
+    is_large: bool,
+    /// When the directory is sent to all nodes.
+    directory_due: Option<Time>,
+    /// Edges whose subsets the last sweep has left to be pruned.
+    unpruned: Vec<NodeId>,
+
+    /// Rooms that were withheld during the grace period and are still to be sent.
+    withheld: VecDeque<RoomName>,
+    /// When deferred updates of rooms are sent.
+    deferred_due: Option<Time>,
+    /// Signs room tickets; none: none are given, and relays demand none.
+    ticket_signer: Option<Arc<Signer>>,
+
+    /// This controller may push route tables until then. Another may lead afterwards.
+    lead_until: Time,
+    /// False once `lead_until` has passed: no routes are computed until the election is renewed.
+    may_route: bool,
+    /// No computation begins before this.
+    next_computation: Time,
+    /// Numbers the route tables of one election.
+    table_n: u64,
+
+    /// The keys of users' tokens; none: they have not been read yet.
+    user_keys: Option<Keys>,
+    /// Keys that were read while it was unknown whether the store is whole.
+    unchecked_keys: Option<Keys>,
+}
+
+/// [`Delivery`] during a change, with the parts that it reads and the router that it runs.
+pub(crate) struct DeliveryMut<'a> {
+    pub delivery: &'a mut Delivery,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub grace: &'a Grace,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub groups: &'a Groups,
+    pub overrides: &'a Overrides,
+    pub policies: &'a Policies,
+    pub router: &'a mut Router,
+}
+
+/// What a node was sent on its present connection.
+#[derive(Debug, Default)]
+pub(crate) struct Recipient {
+    pace: Pace,
+    pub table: TableState,
+    subset: Subset,
+    /// What it has of the rooms that have neither been sent nor changed since it named them.
+    rooms_held: BTreeMap<RoomName, HeldRoom>,
+    pacing: UpdatePacing,
+    tickets: GivenTickets,
+    /// The groups it was last sent, with the age of each resource.
+    groups_sent: Vec<(GroupId, (u16, u64))>,
+    moves_sent: control::Moves,
+    pub policies_sent: control::Policies,
+    pub tenancy_sent: control::Tenancy,
+}
+
+impl Delivery {
+    pub fn recipients(&self) -> &BTreeMap<NodeId, Recipient> {
+        &self.recipients
+    }
+
+    pub fn user_keys(&self) -> Option<&Keys> {
+        self.user_keys.as_ref()
+    }
+
+    pub fn reset_recipient(&mut self, id: &NodeId) {
+        self.recipients.insert(id.clone(), Recipient::default());
+    }
+
+    pub fn remove_recipient(&mut self, id: &NodeId) {
+        self.recipients.remove(id);
+    }
+
+    /// When the directory, rooms or route tables are to be sent next.
+    pub fn push_due(&self, cx: &Context, router: &Router) -> Option<Time> {
+        let withheld = (!self.withheld.is_empty()).then_some(cx.now.time);
+        let tables = self.routing_due(router).filter(|_| self.may_route);
+        let all = [self.directory_due, self.deferred_due, withheld, tables];
+        all.into_iter().flatten().min()
+    }
+}
+
+impl DeliveryMut<'_> {
+    /// A node has a new connection, and may hold routes. What it was sent on an earlier one counts no more.
+    pub fn welcomed(&mut self, id: &NodeId, pace: Pace, held: Option<Routes>) {
+        let mut recipient = Recipient {
+            pace,
+            ..Recipient::default()
+        };
+        if let Some(held) = held {
+            recipient.table.routes = Some(held.clone().into());
+            self.router.adopt(self.cx.now.time, id, held.into());
+        }
+        self.delivery.recipients.insert(id.clone(), recipient);
+    }
+
+    /// Sends the directory and the rooms that are due.
+    pub fn push_delayed(&mut self) {
+        let now = self.cx.now.time;
+        if !self.grace.is_running() && self.delivery.directory_due.is_some_and(|due| due <= now) {
+            self.push_directory();
+        }
+        self.send_deferred_rooms(now);
+        self.send_withheld_rooms();
+    }
+}
+
+/// The nodes that have a session, each with its connection and what it was sent.
+fn connected<'a>(
+    recipients: &'a mut BTreeMap<NodeId, Recipient>,
+    nodes: &'a Nodes,
+) -> impl Iterator<Item = (&'a Node, Conn, &'a mut Recipient)> {
+    recipients.iter_mut().filter_map(|(id, recipient)| {
+        let node = nodes.get(id)?;
+        Some((node, node.conn?, recipient))
+    })
+}

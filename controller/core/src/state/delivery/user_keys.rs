@@ -1,0 +1,107 @@
+//! Which edge gets which of the keys that sign users' tokens.
+
+use longspan_proto::{
+    control::{Keyring, UserKey, UserKeys, to_node},
+    features::ROOM_CONTROL,
+    ids::NodeId,
+    text::hex,
+};
+use serde::Deserialize;
+
+use super::{Delivery, DeliveryMut};
+use crate::state::{key::Key, nodes::Node, store::Store};
+
+/// All keys in the store.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Keys {
+    /// The tenants' keys, for all edges that enforce a binding.
+    pub keyring: Keyring,
+    /// The keys from controllers' files, which sign for any tenant. Only for edges that joined by a token: the others
+    /// have files of their own.
+    pub unbound: Vec<UserKey>,
+    /// The same as a file, which older edges understand too. None if no controller has a file.
+    pub file: Option<UserKeys>,
+}
+
+impl Delivery {
+    pub fn keyring(&self, store: &Store, node: &Node) -> Option<Keyring> {
+        let keys = self.user_keys.as_ref();
+        let keys = keys.filter(|_| ROOM_CONTROL.is_in(node.info.features))?;
+        let mut keyring = keys.keyring.clone();
+        if is_member(store, node) {
+            keyring.keys.extend_from_slice(&keys.unbound);
+        }
+        Some(keyring)
+    }
+}
+
+impl DeliveryMut<'_> {
+    /// The keys of users' tokens may have changed.
+    pub fn set_user_keys(&mut self, keys: Keys) {
+        // They may be those of a store that has lost some. After a new era they are read again.
+        if self.store.awaits_era() {
+            return;
+        } else if !self.store.is_up() {
+            self.delivery.unchecked_keys = Some(keys);
+            return;
+        }
+        if self.delivery.user_keys.as_ref() == Some(&keys) {
+            return;
+        }
+        self.delivery.user_keys = Some(keys);
+        self.push_user_keys();
+    }
+
+    /// Sends the keys that were read before the rest of the store.
+    pub fn resume_user_keys(&mut self) {
+        if let Some(keys) = self.delivery.unchecked_keys.take() {
+            self.set_user_keys(keys);
+        }
+    }
+
+    pub fn push_user_keys_to(&mut self, id: &NodeId) {
+        let Some(node) = self.nodes.get(id).filter(|node| !node.is_relay()) else {
+            return;
+        };
+        let file = self
+            .delivery
+            .user_keys
+            .as_ref()
+            .and_then(|keys| keys.file.clone());
+        let file = file.filter(|_| is_member(self.store, node));
+        let keyring = self
+            .delivery
+            .keyring(self.store, node)
+            .map(to_node::Message::Keyring);
+        if let Some(conn) = node.conn {
+            for message in keyring
+                .into_iter()
+                .chain(file.map(to_node::Message::UserKeys))
+            {
+                self.cx.push(conn, message);
+            }
+        }
+    }
+
+    pub fn push_user_keys(&mut self) {
+        for edge in self.nodes.edges() {
+            self.push_user_keys_to(&edge);
+        }
+    }
+
+    /// Drops the keys of a store that has lost changes. They are read again in the new era.
+    pub fn drop_doubtful_keys(&mut self) {
+        self.delivery.user_keys.take_if(|_| self.store.awaits_era());
+    }
+}
+
+/// Whether it is the machine that joined by a token under its name.
+fn is_member(store: &Store, node: &Node) -> bool {
+    // Of `enrolment::resource::Member` only this: enrolment builds on this module, not the other way round.
+    #[derive(Deserialize)]
+    struct Member {
+        key: String,
+    }
+    let member = store.decoded::<Member>(&Key::Member(node.info.id.clone()));
+    member.is_some_and(|member| node.caller.key.is_some_and(|key| hex(&key) == member.key))
+}

@@ -1,0 +1,108 @@
+//! Rooms whose classes may be running at edges that the controller cannot reach. Such a room is not empty, only unknown.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use longspan_proto::ids::{NodeId, RoomName};
+
+use super::{Node, Nodes, NodesMut};
+use crate::state::{context::Context, resource::KnownNode};
+
+/// A double lesson may run behind a closed border.
+// limit: time for which a class at a cut-off edge is waited for | room | The class, its recording and its restreams end
+pub const UNKNOWN_FOR: Duration = Duration::from_secs(2 * 3_600);
+/// An edge that is back gets this time to reconnect its links and to report its users.
+const CATCH_UP_MS: u64 = 30_000;
+/// The rooms that are remembered of one edge.
+const MAX_ROOMS: usize = 4_096;
+
+/// For each room, as `tenant/room`: until when each edge is waited for, Unix ms.
+#[derive(Debug, Default)]
+pub(crate) struct Unheard(BTreeMap<String, BTreeMap<NodeId, u64>>);
+
+impl Unheard {
+    pub fn add(&mut self, edge: &NodeId, rooms: &[String], seen_ms: u64) {
+        for room in rooms {
+            let edges = self.0.entry(room.clone()).or_default();
+            edges.insert(edge.clone(), seen_ms + UNKNOWN_FOR.as_millis() as u64);
+        }
+    }
+
+    pub fn known_stored(&mut self, edge: &NodeId, known: Option<&KnownNode>, now_ms: u64) {
+        match known.and_then(|known| Some((&known.rooms, known.down_ms?))) {
+            Some((rooms, seen_ms)) => self.add(edge, rooms, seen_ms),
+            None => self.shorten(edge, now_ms + CATCH_UP_MS),
+        }
+    }
+
+    /// An operator has removed or revoked it.
+    pub fn forget(&mut self, edge: &NodeId) {
+        self.shorten(edge, 0);
+    }
+
+    pub fn expire(&mut self, now_ms: u64) {
+        self.0
+            .retain(|_, edges| edges.values().any(|until_ms| now_ms < *until_ms));
+    }
+
+    fn shorten(&mut self, edge: &NodeId, at_ms: u64) {
+        for until_ms in self.0.values_mut().filter_map(|edges| edges.get_mut(edge)) {
+            *until_ms = at_ms.min(*until_ms);
+        }
+    }
+}
+
+impl Nodes {
+    /// Whether a room had users at an edge that is cut off.
+    pub fn is_unheard(&self, cx: &Context, room: &RoomName) -> bool {
+        let edges = self.unheard.0.get(&room.to_string());
+        edges.is_some_and(|edges| edges.values().any(|until_ms| cx.now.unix_ms < *until_ms))
+    }
+
+    /// The rooms that are waited for at some edges.
+    pub fn rooms_unheard_at(
+        &self,
+        cx: &Context,
+        is_meant: impl Fn(&NodeId) -> bool,
+    ) -> BTreeSet<String> {
+        let is_awaited =
+            |(edge, until_ms): (&NodeId, &u64)| cx.now.unix_ms < *until_ms && is_meant(edge);
+        let rooms = self
+            .unheard
+            .0
+            .iter()
+            .filter(|(_, edges)| edges.iter().any(is_awaited));
+        rooms.map(|(room, _)| room.clone()).collect()
+    }
+}
+
+impl NodesMut<'_> {
+    /// The rooms to wait for when a lease has expired. A public edge that falls silent beside a working relay of its region
+    /// has failed, and its users go elsewhere.
+    pub(super) fn rooms_cut_off_with(&self, node: &Node) -> Vec<String> {
+        let is_heard = |relay: &Node| {
+            relay.conn.is_some()
+                && self.cx.now.time
+                    < relay.last_seen + relay.lease_ttl(self.cx.limits.lease_ttl) / 2
+        };
+        if node.is_relay()
+            || (!node.is_tenant_edge() && self.nodes.relays_in(&node.info.region).any(is_heard))
+        {
+            return Vec::new();
+        }
+        let has_users =
+            |name: &&RoomName| self.rooms.get(*name).is_some_and(|room| room.is_occupied);
+        node.rooms
+            .iter()
+            .filter(has_users)
+            .take(MAX_ROOMS)
+            .map(ToString::to_string)
+            .collect()
+    }
+
+    pub fn expire_unheard(&mut self) {
+        self.nodes.unheard.expire(self.cx.now.unix_ms);
+    }
+}

@@ -1,0 +1,227 @@
+//! Deletes the policies and CDN settings that came with a class, after it (docs/decisions/room-policies.md).
+//!
+//! Some programs set them once and hold a class in that room every week. So they are deleted soon only for a tenant
+//! that has shown that it does not return to its rooms.
+
+use std::collections::BTreeMap;
+
+use longspan_proto::ids::{RoomName, Tenant};
+use longspan_store::{BULK, encode};
+
+use super::{PoliciesMut, cdns::Cdn};
+use crate::state::{
+    calls::Initiator,
+    controls::resource::{DAY_MS, UNUSED_MS},
+    key::{Key, PlatformKey},
+    resource::{self, Expiry},
+};
+
+/// Nothing of a kind is deleted up to this number, so that all but large backbones keep everything.
+pub(crate) const ALWAYS_KEPT: usize = 4_096;
+/// A policy is stored before its room, so a new one is never over. In ms.
+pub(super) const MIN_AGE_MS: u64 = 60_000;
+/// A room that nobody has returned to for this long is abandoned: longer than the pause of a fortnightly class.
+const ABANDONED_MS: u64 = 15 * DAY_MS;
+/// A tenant keeps the settings of this many abandoned rooms. They show that it does not return to its rooms.
+const KEPT_ABANDONED: usize = 20;
+/// The changes of one kind in one sweep. The rest waits for the next.
+const MAX_CHANGES: usize = 20 * BULK;
+
+/// What has become of a setting's room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// It is created, or has sessions.
+    Live,
+    /// It has ended within the last day.
+    Ended,
+    /// It has its log, or an edge serves it without a session, such as for a replay.
+    Open,
+    /// Neither its control nor its log is left.
+    Gone,
+}
+
+impl PoliciesMut<'_> {
+    /// Marks the settings of rooms that are gone or have come back, and deletes those that have expired.
+    pub fn expire_settings(&mut self) {
+        if self.grace.is_running() {
+            return;
+        }
+        let policies = self.policies.by_room.iter().filter_map(|(name, policy)| {
+            let is_settled = policy.since_ms + MIN_AGE_MS < self.cx.now.unix_ms;
+            // The same sweep deletes an obsolete one, so a change of it would fail its whole transaction.
+            let expiry = policy
+                .expiry
+                .filter(|_| is_settled && !self.is_obsolete(name, policy))?;
+            Some((name.clone(), expiry, policy))
+        });
+        let policies = self.expiries(
+            policies,
+            self.policies.by_room.len(),
+            |name, policy, new| {
+                let new = new.map(|expiry| resource::Policy {
+                    expiry: Some(expiry),
+                    ..policy.clone()
+                });
+                (Key::Policy(name), new.as_ref().map(encode))
+            },
+        );
+        let cdns = self
+            .policies
+            .cdns
+            .iter()
+            .filter_map(|((tenant, room), cdn)| {
+                let (expiry, tenant, room) = (cdn.expiry?, tenant.clone(), room.clone()?);
+                Some((RoomName { tenant, room }, expiry, cdn))
+            });
+        let cdns = self.expiries(cdns, self.policies.cdns.len(), |name, cdn, new| {
+            let new = new.map(|expiry| Cdn {
+                expiry: Some(expiry),
+                ..cdn.clone()
+            });
+            let key = PlatformKey::Cdn((name.tenant, Some(name.room)));
+            (Key::Platform(key), new.as_ref().map(encode))
+        });
+        for changes in policies.chunks(BULK).chain(cdns.chunks(BULK)) {
+            self.store
+                .commit_unaudited(self.cx, Initiator::Expiry, changes.to_vec());
+        }
+    }
+
+    /// The changes of one kind of setting, of which the backbone has `total`.
+    fn expiries<'a, T: 'a>(
+        &self,
+        settings: impl Iterator<Item = (RoomName, Expiry, &'a T)>,
+        total: usize,
+        change: impl Fn(RoomName, &T, Option<Expiry>) -> (Key, Option<String>),
+    ) -> Vec<(Key, Option<String>)> {
+        let mut by_tenant = BTreeMap::<Tenant, (Vec<_>, Vec<_>)>::new();
+        for (name, expiry, setting) in settings {
+            let (phases, named) = by_tenant.entry(name.tenant.clone()).or_default();
+            phases.push((expiry, self.phase(&name)));
+            named.push((name, setting));
+        }
+        let mut changes = Vec::new();
+        for (phases, named) in by_tenant.into_values() {
+            let planned = plan(&phases, self.cx.now.unix_ms, total > ALWAYS_KEPT).into_iter();
+            for (index, new) in planned.take(MAX_CHANGES - changes.len()) {
+                let (name, setting) = &named[index];
+                changes.push(change(name.clone(), setting, new));
+            }
+        }
+        changes
+    }
+
+    fn phase(&self, name: &RoomName) -> Phase {
+        match (self.policies.control(name), self.rooms.get(name)) {
+            (None, None) => Phase::Gone,
+            (Some(control), _) if control.is_created() => Phase::Live,
+            (_, Some(room)) if room.has_sessions() => Phase::Live,
+            (Some(_), _) => Phase::Ended,
+            (None, Some(_)) => Phase::Open,
+        }
+    }
+}
+
+/// The new expiries of one tenant's settings, by their indexes; none deletes the setting.
+fn plan(
+    settings: &[(Expiry, Phase)],
+    now_ms: u64,
+    may_delete: bool,
+) -> Vec<(usize, Option<Expiry>)> {
+    let gone_for = |expiry: &Expiry| now_ms.saturating_sub(expiry.gone_ms.unwrap_or(now_ms));
+    let is_abandoned = |expiry: &Expiry| !expiry.is_reused && gone_for(expiry) >= ABANDONED_MS;
+    let expiries = || settings.iter().map(|(expiry, _)| expiry);
+    let mut abandoned = expiries().filter(|expiry| is_abandoned(expiry)).count();
+    let never_returns = abandoned >= KEPT_ABANDONED && expiries().all(|expiry| !expiry.is_reused);
+    let mut is_due = |expiry: &Expiry| match (expiry.is_reused, is_abandoned(expiry)) {
+        (true, _) => gone_for(expiry) >= UNUSED_MS,
+        (false, true) if abandoned > KEPT_ABANDONED => {
+            abandoned -= 1;
+            true
+        }
+        (false, true) => false,
+        (false, false) => never_returns,
+    };
+    let changes = settings
+        .iter()
+        .enumerate()
+        .filter_map(|(index, (expiry, phase))| {
+            let new = match (phase, expiry.gone_ms) {
+                (Phase::Gone, _) if may_delete && is_due(expiry) => None,
+                (Phase::Gone, None) => Some(Expiry {
+                    gone_ms: Some(now_ms),
+                    ..*expiry
+                }),
+                (Phase::Live | Phase::Ended, Some(_)) => Some(Expiry {
+                    gone_ms: None,
+                    is_reused: true,
+                }),
+                _ => return None,
+            };
+            Some((index, new))
+        });
+    changes.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Plays a year of a tenant's classes, each day's in the rooms that `rooms` names. A room's settings are passed
+    /// only for its first class. Returns the settings that are left, and the classes that found theirs deleted.
+    fn year(rooms: impl Fn(u64) -> Vec<u64>) -> (usize, usize) {
+        let (mut stored, mut seen) = (BTreeMap::<u64, Expiry>::new(), BTreeMap::new());
+        let mut lost = 0;
+        for day in 0..365 {
+            for room in rooms(day) {
+                if seen.insert(room, day).is_none() {
+                    stored.insert(room, Expiry::default());
+                }
+                lost += usize::from(!stored.contains_key(&room));
+            }
+            let phase = |room: &u64| match day - seen[room] {
+                0 => Phase::Live,
+                _ => Phase::Gone,
+            };
+            let (names, settings): (Vec<u64>, Vec<_>) = (stored.iter())
+                .map(|(room, expiry)| (*room, (*expiry, phase(room))))
+                .unzip();
+            for (index, new) in plan(&settings, day * DAY_MS, true) {
+                match new {
+                    Some(expiry) => stored.insert(names[index], expiry),
+                    None => stored.remove(&names[index]),
+                };
+            }
+        }
+        (stored.len(), lost)
+    }
+
+    fn new_names(day: u64) -> Vec<u64> {
+        Vec::from_iter(1_000 + day * 50..1_000 + (day + 1) * 50)
+    }
+
+    #[test]
+    fn a_tenant_with_a_name_for_each_class_keeps_one_day() {
+        assert_eq!(year(new_names), (50 + KEPT_ABANDONED, 0));
+    }
+
+    #[test]
+    fn fortnightly_classes_keep_their_settings_over_a_holiday() {
+        let has_classes = |day| day % 14 == 0 && !(100..250).contains(&day);
+        let rooms = |day| Vec::from_iter((0..300).filter(|_| has_classes(day)));
+        assert_eq!(year(rooms), (300, 0));
+    }
+
+    #[test]
+    fn a_tenant_with_both_kinds_keeps_its_new_weekly_classes_too() {
+        let weekly = |day: u64| (0..=day / 7).filter(move |_| day.is_multiple_of(7));
+        let (left, lost) = year(|day| new_names(day).into_iter().chain(weekly(day)).collect());
+        assert_eq!((left, lost), (16 * 50 + KEPT_ABANDONED + 53, 0));
+    }
+
+    #[test]
+    fn a_recurring_room_expires_when_it_is_no_longer_used() {
+        let rooms = |day| Vec::from_iter([1].into_iter().filter(|_| day == 0 || day == 7));
+        assert_eq!(year(rooms), (0, 0));
+    }
+}

@@ -1,0 +1,228 @@
+//! Operators' requests for the policy of a room.
+
+use longspan_proto::ids::{Generation, RoomName};
+use longspan_routing::Router;
+use longspan_topology::graph::{self, Country};
+
+use super::{
+    Policies, PoliciesMut, classes::class_number, defaults::merge, lock::bounds, residency,
+    scope::check_scope_all, wire_version,
+};
+use crate::state::{
+    Event, Output, PathPolicyChange, PolicyRequest, RequestError, RequestId,
+    calls::Initiator,
+    context::Context,
+    key::Key,
+    nodes::Nodes,
+    overrides::Overrides,
+    resource::{self, Expiry, PathPolicy, Scope},
+    store::{Store, commit::Change},
+};
+
+impl Policies {
+    /// The policy that a request results in.
+    pub fn new_policy(
+        &self,
+        cx: &Context,
+        store: &Store,
+        nodes: &Nodes,
+        overrides: &Overrides,
+        router: &Router,
+        request: &PolicyRequest,
+    ) -> Result<resource::Policy, RequestError> {
+        store.check_up()?;
+        let before = self.by_room.get(&request.room);
+        if before.is_none() {
+            self.check_policy_count(cx, &request.room.tenant)?;
+        }
+        let (retention, paths) = match request.retention {
+            None => Default::default(),
+            Some(new) => {
+                let old = before.map(|before| before.retention).unwrap_or_default();
+                check_residency(nodes, &request.paths, request.force)?;
+                // A room that sets only its mode keeps its tenant's residency.
+                let paths = match request.paths == PathPolicyChange::default() {
+                    true => before.and_then(|before| before.paths.clone()),
+                    false => {
+                        let before = self.path_policy_of(&request.room);
+                        new_path_policy(
+                            cx,
+                            nodes,
+                            overrides,
+                            router,
+                            &request.paths,
+                            before,
+                            request.force,
+                        )?
+                    }
+                };
+                (merge(new, old), paths)
+            }
+        };
+        if let Some(paths) = &paths {
+            self.check_class_share(router, &request.room.tenant, paths)?;
+        }
+        let is_locked = self.check_room_lock(cx, nodes, request, before, paths.as_ref())?;
+        Ok(resource::Policy {
+            version: self.next_policy_version(store, &request.room),
+            expiry: policy_expiry(cx, nodes, request, before).filter(|_| !is_locked),
+            is_locked,
+            retention,
+            paths,
+            reason: request.reason.clone(),
+            owner: request.owner.clone(),
+            since_ms: cx.now.unix_ms,
+            is_orphaned: false,
+            is_with_room: request.is_with_room && before.is_none_or(|before| before.is_with_room),
+        })
+    }
+
+    pub fn next_policy_version(&self, store: &Store, room: &RoomName) -> Generation {
+        let before = self.by_room.get(room);
+        let next = before.map_or(1, |before| wire_version(before, store.era()).0 + 1);
+        Generation(store.wire_revision().max(next))
+    }
+}
+
+impl PoliciesMut<'_> {
+    /// Carries out an operator's request.
+    pub fn request(&mut self, id: RequestId, request: PolicyRequest) {
+        match self.policies.new_policy(
+            self.cx,
+            self.store,
+            self.nodes,
+            self.overrides,
+            self.router,
+            &request,
+        ) {
+            Ok(policy) => self.commit_policy(id, request.room, policy),
+            Err(why) => self.cx.output(Output::AnswerPolicy(id, Err(why))),
+        }
+    }
+
+    fn commit_policy(&mut self, id: RequestId, room: RoomName, policy: resource::Policy) {
+        let mut resources = vec![(
+            Key::Policy(room.clone()),
+            Some(longspan_store::encode(&policy)),
+        )];
+        let paths = policy.paths.as_ref();
+        let condition = paths.and_then(|paths| {
+            self.policies
+                .class_write_condition(self.store, self.router, paths.number)
+        });
+        if let Some(paths) = paths.filter(|_| condition.is_some()) {
+            self.policies
+                .class_authors
+                .insert(paths.number, room.tenant.clone());
+            resources.push((
+                Key::Class(paths.number),
+                Some(longspan_store::encode(&paths.class)),
+            ));
+        }
+        let actor = format!("operator {}", policy.owner);
+        let before = self.policies.by_room.get(&room);
+        let was_locked = before.is_some_and(|before| before.is_locked);
+        let residency_locked = (policy.is_locked != was_locked).then_some(policy.is_locked);
+        let event = match policy.is_reset() {
+            true => Event::RoomPolicyReset {
+                room: room.to_string(),
+                residency_locked,
+                reason: policy.reason,
+                owner: policy.owner,
+            },
+            false => Event::RoomPolicySet {
+                room: room.to_string(),
+                retention: policy.retention,
+                paths: policy.paths.map(Into::into),
+                residency_locked,
+                reason: policy.reason,
+                owner: policy.owner,
+            },
+        };
+        let change = Change {
+            initiator: Initiator::Policy(room, Some(id)),
+            resources,
+            condition,
+            event: Some(event),
+            audit_actor: Some(actor),
+        };
+        self.store.commit(self.cx, change);
+    }
+}
+
+/// Only a policy that has always come with its room's creation expires.
+fn policy_expiry(
+    cx: &Context,
+    nodes: &Nodes,
+    request: &PolicyRequest,
+    before: Option<&resource::Policy>,
+) -> Option<Expiry> {
+    let retention = request.retention.filter(|_| request.is_with_room)?;
+    let Some(before) = before else {
+        // An older controller would not keep the residency in the room's recordings.
+        return nodes.lacks_scheduling(cx).is_none().then(Expiry::default);
+    };
+    let expiry = before.expiry?;
+    let (countries, scope) = bounds(before.paths.as_ref());
+    let relies_on_it = merge(retention, before.retention) != retention
+        || (request.paths.residency.is_none() && !countries.is_empty())
+        || (request.paths.scope.is_none() && scope == Scope::All);
+    Some(Expiry {
+        gone_ms: None,
+        is_reused: expiry.is_reused || (relies_on_it && expiry.gone_ms.is_some()),
+    })
+}
+
+pub(super) fn check_residency(
+    nodes: &Nodes,
+    change: &PathPolicyChange,
+    force: bool,
+) -> Result<(), RequestError> {
+    let Some(residency) = change.residency.as_ref().filter(|_| !force) else {
+        return Ok(());
+    };
+
+    let countries = nodes
+        .relays()
+        .filter_map(|relay| graph::country(&relay.info.country));
+    let countries = nodes.relays().next().map(|_| countries.collect());
+    match residency::mistake(residency, countries.as_ref()) {
+        Some(why) => Err(RequestError::Refused(format!(
+            "{why} (use force to set it anyway)"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn new_path_policy(
+    cx: &Context,
+    nodes: &Nodes,
+    overrides: &Overrides,
+    router: &Router,
+    change: &PathPolicyChange,
+    before: Option<PathPolicy>,
+    force: bool,
+) -> Result<Option<PathPolicy>, RequestError> {
+    if *change == PathPolicyChange::default() {
+        return Ok(before);
+    }
+    let was = before.as_ref().map(|it| it.scope).unwrap_or_default();
+    let mut class = before.map(|before| before.class).unwrap_or_default();
+    class.mode = change.mode.unwrap_or(class.mode);
+    if let Some(countries) = &change.residency {
+        let text = |country: &Country| String::from_utf8_lossy(country).into_owned();
+        class.residency = countries.iter().map(text).collect();
+    }
+    // Without countries there is nothing that a scope could bind.
+    let kept = Some(was).filter(|_| !class.residency.is_empty());
+    let scope = change.scope.or(kept).unwrap_or_default();
+    if scope == Scope::All && (change.scope.is_some() || change.residency.is_some()) {
+        check_scope_all(cx, nodes, overrides, &class.residency, force)?;
+    }
+    let number = class_number(router, &class)?;
+    Ok((number > 0).then_some(PathPolicy {
+        number,
+        class,
+        scope,
+    }))
+}

@@ -1,0 +1,23 @@
+//! Questions that the platform and the operator API ask of the state. They read across its parts, and change nothing.
+
+mod edge_drain;
+pub mod erasures;
+mod groups;
+mod impact;
+pub mod jobs;
+mod limits;
+mod nodes;
+pub(super) mod policies;
+mod policy_removal;
+mod preview;
+pub(super) mod recovery;
+mod relay_drain;
+mod rooms;
+mod routes;
+mod tenant_edges;
+
+pub use self::{
+    edge_drain::*, erasures::*, groups::*, impact::*, jobs::*, limits::*, nodes::*, policies::*,
+    policy_removal::*, preview::*, recovery::*, relay_drain::*, rooms::*, routes::*,
+    tenant_edges::*,
+};

@@ -1,0 +1,113 @@
+//! What the removal of a tenant does to its rooms' policies (docs/decisions/resources.md).
+
+use std::collections::BTreeSet;
+
+use longspan_proto::ids::{Room, RoomName, Tenant};
+use longspan_store::{BULK, Txn, Write, encode};
+
+use super::groups::group_of_room;
+use crate::state::{
+    State,
+    key::Key,
+    resource::{Policy, Retention, Scope},
+};
+
+/// The next transaction that removes a tenant's room policies, and its rooms. None: they are removed.
+pub fn plan_policy_removal(state: &State, tenant: &Tenant) -> Option<(Txn, Vec<RoomName>)> {
+    let own = state.policies.by_room().keys();
+    let own = own.filter(|name| name.tenant == *tenant);
+    let rooms = state.rooms.of_tenant(tenant).map(|(name, _)| name);
+    let names: BTreeSet<&RoomName> = own.chain(rooms).collect();
+    let names = names.into_iter();
+    plan_removals(
+        state,
+        names.filter_map(|name| Some((name, policy_removal(state, name)?))),
+    )
+}
+
+/// The same for the policies that were set before `before_ms` for rooms whose logs have been erased, whatever their
+/// residency. `room`: only for this one, which keeps a locked residency: its application must not lift that.
+pub fn plan_policy_erasure(
+    state: &State,
+    tenant: &Tenant,
+    room: Option<&Room>,
+    before_ms: u64,
+) -> Option<(Txn, Vec<RoomName>)> {
+    let erased = state.policies.by_room().iter().filter(|(name, policy)| {
+        name.tenant == *tenant
+            && room.is_none_or(|room| name.room == *room && !policy.is_locked)
+            && (policy.since_ms < before_ms || policy.is_orphaned)
+            && !policy.is_reset()
+    });
+    plan_removals(
+        state,
+        erased.map(|(name, _)| {
+            let key = Key::Policy(name.clone()).to_string();
+            let write = match group_of_room(state, name) {
+                Some(_) => Write::put(key, encode(&reset_policy(state, name, "it was erased"))),
+                None => Write::Delete(key),
+            };
+            (name, write)
+        }),
+    )
+}
+
+fn plan_removals<'a>(
+    state: &State,
+    removals: impl Iterator<Item = (&'a RoomName, Write)>,
+) -> Option<(Txn, Vec<RoomName>)> {
+    let (mut txn, mut changed) = (Txn::default(), Vec::new());
+    for (name, write) in removals.take(BULK) {
+        let key = Key::Policy(name.clone());
+        txn.compares.push(state.store.unchanged(&key));
+        txn.writes.push(write);
+        changed.push(name.clone());
+    }
+    (!changed.is_empty()).then_some((txn, changed))
+}
+
+/// Relays keep the settings of a policy that only disappears, so that of a room with a log is reset first. A
+/// residency that binds the log stays, also if it is the tenant's default.
+fn policy_removal(state: &State, name: &RoomName) -> Option<Write> {
+    let (rooms, policies) = (&state.rooms, &state.policies);
+    let key = Key::Policy(name.clone()).to_string();
+    let own = policies.by_room().get(name);
+    if rooms.get(name).is_none_or(|room| room.group.is_none()) {
+        return own.map(|_| Write::Delete(key));
+    }
+    let paths = policies
+        .path_policy_of(name)
+        .filter(|paths| paths.scope == Scope::All);
+    let is_removed = match paths {
+        Some(_) => own.is_some_and(|own| own.is_orphaned),
+        None => own.is_none_or(Policy::is_reset),
+    };
+    let rest = Policy {
+        is_orphaned: paths.is_some(),
+        paths,
+        ..reset_policy(state, name, "its tenant was removed")
+    };
+    (!is_removed).then(|| Write::put(key, encode(&rest)))
+}
+
+fn reset_policy(state: &State, name: &RoomName, reason: &str) -> Policy {
+    Policy {
+        version: state.policies.next_policy_version(&state.store, name),
+        retention: Retention::default(),
+        is_orphaned: false,
+        is_with_room: false,
+        expiry: None,
+        is_locked: false,
+        paths: None,
+        reason: reason.to_owned(),
+        owner: String::new(),
+        since_ms: state.cx.now.unix_ms,
+    }
+}
+
+/// A room of a removed tenant whose log is still bound by its residency.
+pub fn orphaned_room(state: &State, tenant: &Tenant) -> Option<RoomName> {
+    let mut policies = state.policies.by_room().iter();
+    let orphaned = policies.find(|(name, policy)| policy.is_orphaned && name.tenant == *tenant);
+    orphaned.map(|(name, _)| name.clone())
+}
