@@ -512,6 +512,26 @@ fn etcd_is_named_in_the_store_only() {
     }
 }
 
+#[test]
+fn no_part_of_the_controllers_state_names_the_whole() {
+    let (state, mut files) = (root().join("controller/core/src/state"), Vec::new());
+    sources(&state, &mut files);
+    for file in files {
+        let is_in = |place| file.starts_with(state.join(place));
+        if is_in("mod.rs") || is_in("dispatch") {
+            continue;
+        }
+        let text = fs::read_to_string(&file).expect("a readable source");
+        let may_change = text.contains("impl State ") || text.contains("mut State");
+        let may_read = text.contains("&State") || text.contains("&'a State");
+        assert!(
+            !may_change && (!may_read || is_in("query")),
+            "{} takes the whole State",
+            file.display()
+        );
+    }
+}
+
 /// All Rust sources at or below `place`, without test modules in files of their own.
 pub fn sources(place: &Path, into: &mut Vec<PathBuf>) {
     if place.is_file() {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use longspan_core::state::query;
 use longspan_platform::{
     jobs::placement::{Edge, Edges},
     recordings::recording::{Facts, Progress, Recording},
@@ -21,8 +22,8 @@ impl Recordings {
         let Some(state) = world.leader_state() else {
             return self.0.values();
         };
-        let (now_ms, down) = (world.control_time().unix_ms, &state.down_edges());
-        let edges = &mut Edges::from_iter(state.job_edges().into_iter().map(|info| {
+        let (now_ms, down) = (world.control_time().unix_ms, &query::down_edges(state));
+        let edges = &mut Edges::from_iter(query::job_edges(state).into_iter().map(|info| {
             let edge = Edge {
                 is_lost: info.conn.is_none(),
                 jobs: Default::default(),
@@ -62,7 +63,7 @@ impl Recordings {
                     }];
                 }
             }
-            let room = &state.room_activity(&stream.room);
+            let room = &query::room_activity(state, &stream.room);
             recording.advance(&Facts {
                 now_ms,
                 room,

@@ -245,8 +245,8 @@ fn number(expression: &str) -> String {
         [count, "*", cores, ..] if cores.starts_with("available_parallelism") => {
             format!("{count} per core")
         }
-        [field, "/", "2"] if field.starts_with("self.limits.") => {
-            format!("half of the {}", &field["self.limits.".len()..])
+        [field, "/", "2"] if field.starts_with("limits.") => {
+            format!("half of the {}", &field["limits.".len()..])
         }
         _ => format!("`{expression}`"),
     }

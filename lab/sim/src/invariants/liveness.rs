@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use longspan_api::GroupState;
+use longspan_core::state::query;
 use longspan_platform::recordings::recording::Phase;
 use longspan_proto::time::Time;
 
@@ -62,9 +63,7 @@ impl Liveness {
             );
         }
         let is_calm_for = |time| self.faults == 0 && fault + time <= world.now;
-        let loss = world
-            .leader_state()
-            .and_then(|state| state.view_store_loss());
+        let loss = world.leader_state().and_then(query::view_store_loss);
         if self
             .store_lost
             .is_some_and(|since| since + LOSS_NOTICED_WITHIN <= world.now)
@@ -149,7 +148,7 @@ fn check_redundancy(world: &World) {
             world.layout.name(edge)
         );
     }
-    for group in world.leader_state().expect("a leader").view_groups() {
+    for group in query::view_groups(world.leader_state().expect("a leader")) {
         holds!(
             Invariant::Redundant,
             group.state == GroupState::Healthy,
