@@ -72,8 +72,6 @@ pub async fn remove(
         forgotten.await?;
     }
     let ended: Vec<String> = rooms.iter().map(Control::key).collect();
-    // Twice, because a recording that the first pass has not reached yet restores its room's indicator.
-    remove_owned(cx, tenant, &ended, author).await?;
     remove_owned(cx, tenant, &ended, author).await?;
     let deleted = cx.leader.transact(|tx| {
         tx.audit(author, "tenant", tenant, "removed");

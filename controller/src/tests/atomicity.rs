@@ -384,6 +384,7 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
         }
         assert!(!outcomes.is_empty(), "{path} has no commit");
         if path == "/tenants/north/remove" {
+            assert_recordings_end_first(&outcomes);
             assert_removal_resumes(&outcomes, &entries, key_file.path()).await;
         }
     }
@@ -411,6 +412,30 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
             "the script must call {route}"
         );
     }
+}
+
+/// At no step of a removal does a recording run without its room's control, which the leader would write again.
+fn assert_recordings_end_first(steps: &[Vec<Entry>]) {
+    let mut checked = 0;
+    for (step, entries) in steps.iter().enumerate() {
+        let recordings = entries
+            .iter()
+            .filter(|entry| entry.key.contains("/recordings/all/"));
+        for entry in recordings {
+            let recording: Value = serde_json::from_str(&entry.value).unwrap();
+            if recording["tenant"] == "north" && recording["ended_ms"].as_u64().unwrap_or(0) == 0 {
+                let room = recording["room"].as_str().unwrap();
+                let control = format!("/north/rooms/{room}/control");
+                let has_control = entries.iter().any(|entry| entry.key.ends_with(&control));
+                assert!(
+                    has_control,
+                    "step {step}: {room} is recorded without its control"
+                );
+                checked += 1;
+            }
+        }
+    }
+    assert!(checked > 0, "the script must leave a recording running");
 }
 
 /// The next leader completes an interrupted removal, and only the tenant's work in progress is left.

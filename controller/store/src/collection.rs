@@ -193,6 +193,7 @@ pub(crate) trait Kind: Sink {
     fn name(&self) -> &'static str;
     fn feed(&self) -> Option<&Arc<Feed>>;
     fn has_key(&self, key: &str) -> bool;
+    fn is_removed_last(&self) -> bool;
     /// The number of a tenant's resources that are [in use](Resource::in_use).
     fn in_use(&self, tenant: &Tenant) -> Result<usize, Error>;
     fn limits(&self) -> Result<Vec<LimitUsage>, Error>;
@@ -227,6 +228,10 @@ impl<R: Resource> Kind for Collection<R> {
 
     fn has_key(&self, key: &str) -> bool {
         R::id(key).is_some()
+    }
+
+    fn is_removed_last(&self) -> bool {
+        R::IS_REMOVED_LAST
     }
 
     fn in_use(&self, tenant: &Tenant) -> Result<usize, Error> {

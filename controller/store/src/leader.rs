@@ -315,8 +315,9 @@ impl Leader {
     }
 
     async fn remove(&self, removal: Removal<'_>) -> Result<Revision, Error> {
-        let mut last = 0;
-        for kind in self.cached_kinds() {
+        let (mut last, mut kinds) = (0, self.cached_kinds());
+        kinds.sort_by_key(|kind| kind.is_removed_last());
+        for kind in kinds {
             let mut after: Option<String> = None;
             while let (next @ Some(_), revision) = self
                 .transact(|tx| kind.remove_owned(tx, &removal, after.as_deref()))

@@ -34,6 +34,8 @@ pub trait Resource: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
     /// Whether the leader keeps all of them in memory. Limits, indexes,
     /// expiry and removal with the tenant apply to cached kinds.
     const IS_CACHED: bool = true;
+    /// Whether it is removed after its owner's other kinds, because the leader writes it for as long as those exist.
+    const IS_REMOVED_LAST: bool = false;
 
     /// Distinguishes the resources of this kind, and orders them in the cache.
     type Id: Id;

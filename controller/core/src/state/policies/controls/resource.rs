@@ -117,6 +117,8 @@ impl Resource for Control {
     const KIND: &str = "room";
     const KEYS: &[&str] = key::CONTROL;
     const LIMIT: Limit = Limit::per_tenant(50_000, "created rooms", "end those that are over");
+    /// A running recording would restore its indicator.
+    const IS_REMOVED_LAST: bool = true;
     type Id = RoomName;
 
     fn tenant(&self, room: &RoomName) -> Option<ids::Tenant> {
