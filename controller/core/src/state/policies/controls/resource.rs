@@ -1,0 +1,264 @@
+//! The resources below `platform/` that the state mirrors. Times are Unix ms; 0: never.
+
+use std::collections::BTreeMap;
+
+use longspan_api::{Permissions, Quotas};
+use longspan_proto::ids::{self, RoomName, Stream};
+use longspan_store::{Limit, Resource};
+use serde::{Deserialize, Serialize};
+
+use crate::state::{key, resource::Policy};
+
+pub(in crate::state) const DAY_MS: u64 = 24 * 3_600_000;
+/// How long a removal refuses earlier tokens.
+const REMOVAL_MS: u64 = 30 * DAY_MS;
+/// How long permissions last if their room is not ended before: longer than any class.
+const PERMISSIONS_MS: u64 = DAY_MS;
+
+/// How long a created room lasts without use: longer than a summer holiday.
+pub(in crate::state) const UNUSED_MS: u64 = 180 * DAY_MS;
+
+/// A tenant. The tenant `default` exists without one of these.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Tenant {
+    /// When it was created.
+    pub created_ms: u64,
+    /// Its quotas.
+    pub quotas: Quotas,
+    /// What applies where a room's own policy has no value.
+    pub policy: Option<Policy>,
+    /// Its rooms are created without the messages and state of earlier classes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub start_empty: bool,
+}
+
+impl Resource for Tenant {
+    const KIND: &str = "tenant";
+    const KEYS: &[&str] = key::TENANT;
+    const LIMIT: Limit = Limit::total(10_000, "tenants", "remove unused ones");
+    type Id = ids::Tenant;
+}
+
+/// A room that was created or ended, or has stopped streams.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Control {
+    /// When it was created last.
+    pub created_ms: u64,
+    /// Before this time it admits only room administrators.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub starts_ms: Option<u64>,
+    /// When somebody first joined after that. Only recorded with `end_when_empty_ms`.
+    pub started_ms: u64,
+    /// When it was last created or used, to within a day. None: not recorded yet, and it does not expire.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub used_ms: Option<u64>,
+    /// When it was ended last.
+    pub ended_ms: u64,
+    /// It refuses participants until then.
+    pub closed_until_ms: u64,
+    /// The application's text.
+    pub metadata: Option<String>,
+    /// The participant limit.
+    pub max_participants: Option<u32>,
+    /// It ends when it has been empty for this long.
+    pub end_when_empty_ms: Option<u64>,
+    /// It has opted in to P2P delivery.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub p2p: bool,
+    /// When its video is transcoded; none: on demand.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transcoding: Option<longspan_api::Transcoding>,
+    /// Streams that were stopped.
+    pub stopped: BTreeMap<Stream, Stop>,
+    /// The ID of the recording in progress, which users are told of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recording: Option<String>,
+    /// No edge is known to record it now.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_recording_interrupted: bool,
+}
+
+/// A stopped stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stop {
+    /// When it was stopped.
+    pub at_ms: u64,
+    /// It cannot be published before then.
+    pub until_ms: u64,
+}
+
+impl Control {
+    /// Whether it was created and has not ended since. Only then do its settings apply.
+    pub fn is_created(&self) -> bool {
+        self.created_ms > self.ended_ms
+    }
+
+    /// Whether `used_ms` has to be set now. `is_open`: the room has been in use within the last hour.
+    pub fn is_use_due(&self, is_open: bool, now_ms: u64) -> bool {
+        self.is_created()
+            && self
+                .used_ms
+                .is_none_or(|used_ms| is_open && used_ms + DAY_MS < now_ms)
+    }
+
+    /// Whether its start time is still to come.
+    pub fn is_before_start(&self, now_ms: u64) -> bool {
+        self.is_created() && self.starts_ms.is_some_and(|starts_ms| now_ms < starts_ms)
+    }
+
+    /// Whether it refuses participants.
+    pub fn is_closed(&self, now_ms: u64) -> bool {
+        now_ms < self.closed_until_ms
+    }
+}
+
+impl Resource for Control {
+    const KIND: &str = "room";
+    const KEYS: &[&str] = key::CONTROL;
+    const LIMIT: Limit = Limit::per_tenant(50_000, "created rooms", "end those that are over");
+    /// A running recording would restore its indicator.
+    const IS_REMOVED_LAST: bool = true;
+    type Id = RoomName;
+
+    fn tenant(&self, room: &RoomName) -> Option<ids::Tenant> {
+        Some(room.tenant.clone())
+    }
+
+    fn is_over(&self) -> bool {
+        !self.is_created()
+    }
+
+    /// It outlasts the permissions that its end has cancelled.
+    fn has_expired(&self, now_ms: u64) -> bool {
+        let stops = self.stopped.values().map(|stop| stop.until_ms);
+        let last = stops.fold(self.ended_ms.max(self.closed_until_ms), u64::max);
+        let starts_ms = self.starts_ms.unwrap_or(0);
+        let is_abandoned = self
+            .used_ms
+            .is_some_and(|used_ms| used_ms.max(starts_ms) + UNUSED_MS < now_ms);
+        (!self.is_created() || is_abandoned)
+            && self.recording.is_none()
+            && last + PERMISSIONS_MS < now_ms
+    }
+}
+
+/// What one identity may not do in a room.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Restriction {
+    /// The subject of its tokens.
+    pub identity: String,
+    /// Tokens that were issued before are refused.
+    pub removed_ms: u64,
+    /// All tokens are refused until then.
+    pub banned_until_ms: u64,
+    /// What it may publish.
+    pub permissions: Permissions,
+    /// When the permissions were changed.
+    pub permissions_ms: u64,
+}
+
+impl Restriction {
+    /// The parts that have not expired, in a room that was last ended at `ended_ms`. None if nothing is left.
+    pub fn in_effect(&self, now_ms: u64, ended_ms: u64) -> Option<Restriction> {
+        let mut current = self.clone();
+        if self.permissions_ms <= ended_ms || self.permissions_ms + PERMISSIONS_MS < now_ms {
+            current.permissions = Permissions::default();
+        }
+        if self.banned_until_ms <= now_ms {
+            current.banned_until_ms = 0;
+        }
+        if self.removed_ms + REMOVAL_MS < now_ms {
+            current.removed_ms = 0;
+        }
+        let is_left = current.removed_ms > 0
+            || current.banned_until_ms > 0
+            || current.permissions != Permissions::default();
+        is_left.then_some(current)
+    }
+}
+
+impl Resource for Restriction {
+    const KIND: &str = "restriction";
+    const KEYS: &[&str] = key::RESTRICTION;
+    const LIMIT: Limit = Limit::per_tenant(100_000, "restricted identities", "unban some");
+    /// The room, and the hash of the identity.
+    type Id = (RoomName, String);
+
+    fn tenant(&self, (room, _): &Self::Id) -> Option<ids::Tenant> {
+        Some(room.tenant.clone())
+    }
+
+    fn room(&self, (room, _): &Self::Id) -> Option<ids::Room> {
+        Some(room.room.clone())
+    }
+
+    fn indexes(&self, (room, _): &Self::Id) -> Vec<String> {
+        vec![room.to_string()]
+    }
+
+    fn has_expired(&self, now_ms: u64) -> bool {
+        self.in_effect(now_ms, 0).is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn permissions_end_with_the_room_or_after_a_day_and_a_removal_after_thirty() {
+        let at = 100 * DAY_MS;
+        let muted = Restriction {
+            permissions: Permissions {
+                audio: Some(false),
+                ..Permissions::default()
+            },
+            permissions_ms: at,
+            ..Restriction::default()
+        };
+        assert_eq!(muted.in_effect(at + DAY_MS, at - 1), Some(muted.clone()));
+        assert_eq!(muted.in_effect(at + DAY_MS + 1, 0), None);
+        assert_eq!(muted.in_effect(at + 2, at + 1), None);
+        let banned = Restriction {
+            removed_ms: at,
+            banned_until_ms: at + 40 * DAY_MS,
+            ..Restriction::default()
+        };
+        let after = |days| banned.in_effect(at + days * DAY_MS, at + 1);
+        assert_eq!(after(30), Some(banned.clone()));
+        assert_eq!(after(31).map(|it| it.removed_ms), Some(0));
+        assert_eq!(after(40), None);
+    }
+
+    #[test]
+    fn a_created_room_expires_180_days_after_its_last_use() {
+        let mut room = Control {
+            created_ms: 1,
+            ..Control::default()
+        };
+        assert!(
+            room.is_use_due(false, DAY_MS),
+            "a room of an earlier release"
+        );
+        room.used_ms = Some(10 * DAY_MS);
+        assert!(!room.is_use_due(true, 11 * DAY_MS) && !room.is_use_due(false, 12 * DAY_MS));
+        assert!(room.is_use_due(true, 12 * DAY_MS));
+        assert!(!room.has_expired(190 * DAY_MS) && room.has_expired(191 * DAY_MS));
+        room.starts_ms = Some(300 * DAY_MS);
+        assert!(!room.has_expired(480 * DAY_MS) && room.has_expired(481 * DAY_MS));
+    }
+
+    #[test]
+    fn a_created_room_is_kept_and_an_ended_one_outlasts_its_permissions() {
+        let mut room = Control {
+            created_ms: 1,
+            ..Control::default()
+        };
+        assert!(!room.has_expired(1_000 * DAY_MS));
+        (room.ended_ms, room.closed_until_ms) = (10, 20);
+        assert!(room.is_closed(19) && !room.is_closed(20));
+        assert!(!room.has_expired(20 + DAY_MS) && room.has_expired(21 + DAY_MS));
+    }
+}
