@@ -8,11 +8,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use longspan_tests::{
-    eventually, http,
-    token::sign_with,
-    websocket::{self, WebSocket},
-};
+use longspan_tests::{eventually, http, token::sign_with};
 use serde_json::{Map, Value, json};
 use tokio_tungstenite::connect_async;
 
