@@ -83,8 +83,9 @@ pub async fn bind(
     let recorded = handle.clone();
     telemetry.sources.push(Box::new(move |at_ms, span_ms| {
         let streams = recorded.streams();
-        let mut all = streams.take_rows(at_ms, span_ms, full_addresses);
-        recorded.node().set_delivery(streams.delivery());
+        let (quality, sessions) = (&streams.quality, &streams.rooms.sessions);
+        let mut all = quality.take_rows(sessions, at_ms, span_ms, full_addresses);
+        recorded.node().set_delivery(quality.delivery(sessions));
         all.extend(streams.rooms.take_rows(at_ms, span_ms));
         all
     }));

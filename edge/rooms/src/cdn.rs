@@ -16,7 +16,8 @@ use longspan_proto::{
 use crate::{
     permit::Permit,
     protocol::Protocol,
-    rooms::{Room, Rooms, TooMany},
+    room::Room,
+    rooms::{Rooms, TooMany},
 };
 
 /// A CDN's requests are one HLS session, whose bytes are counted separately.

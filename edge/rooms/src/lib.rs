@@ -17,6 +17,7 @@ pub mod drain;
 pub mod metrics;
 mod permit;
 mod protocol;
+mod room;
 mod rooms;
 pub mod roster;
 pub mod sessions;
@@ -26,7 +27,5 @@ pub use authorize::{Action, Credential};
 pub use longspan_relay::pools;
 pub use permit::{Permit, RightsWatch};
 pub use protocol::Protocol;
-pub use rooms::{
-    Arrivals, Attendance, Config, CountGuard, OnAir, Origin, Published, Room, Rooms, TooMany,
-    Usage, origin,
-};
+pub use room::{Arrivals, Attendance, CountGuard, Origin, Published, Room, Usage, origin};
+pub use rooms::{Config, OnAir, Rooms, TooMany};

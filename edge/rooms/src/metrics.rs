@@ -12,7 +12,7 @@ use metrics::{
 
 use crate::{
     permit::Permit,
-    rooms::{Room, Rooms, TooMany},
+    room::Room,
     sessions::{Open, SessionLog, Sessions},
 };
 
@@ -58,21 +58,6 @@ pub(crate) fn describe() {
 /// Counts a refusal; `reason` is the error's slug.
 pub fn rejected(reason: &'static str) {
     counter!("longspan_rejected_total", "reason" => reason).increment(1);
-}
-
-impl Rooms {
-    /// Starts counting a session in `room`.
-    pub fn session(&self, permit: &Permit, room: Arc<Room>) -> Session {
-        gauge!("longspan_sessions", "protocol" => permit.protocol.sessions).increment(1);
-        let meter = Meter::new(&self.sessions, permit, room);
-        Session { meter }
-    }
-
-    /// Counts the bytes of a user that has no session of its own.
-    pub fn meter(&self, permit: &Permit) -> Result<Meter, TooMany> {
-        let room = self.get(&permit.access.room)?;
-        Ok(Meter::new(&self.sessions, permit, room))
-    }
 }
 
 /// Counts one user's bytes: by protocol in the metrics, by tenant and room in [`Usage`](crate::Usage), and in
@@ -128,6 +113,12 @@ pub struct Session {
 }
 
 impl Session {
+    pub(crate) fn new(sessions: &Sessions, permit: &Permit, room: Arc<Room>) -> Session {
+        gauge!("longspan_sessions", "protocol" => permit.protocol.sessions).increment(1);
+        let meter = Meter::new(sessions, permit, room);
+        Session { meter }
+    }
+
     /// Records the time from a viewer's request to its first frame.
     pub fn first_frame(&self, after: Duration) {
         histogram!("longspan_join_first_frame_seconds", "protocol" => self.protocol).record(after);

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     protocol::Protocol,
-    rooms::{Attendance, Room},
+    room::{Attendance, Room},
     sessions::SessionLog,
 };
 

@@ -20,7 +20,7 @@ pub mod metrics;
 pub mod muxed;
 mod overload;
 pub mod publish;
-mod quality;
+pub mod quality;
 mod rare;
 pub mod registry;
 mod streams;

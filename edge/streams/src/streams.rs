@@ -41,7 +41,8 @@ pub struct Streams {
     pub tasks: TaskTracker,
     /// [`Rooms::stop`].
     pub stop: CancellationToken,
-    pub(crate) quality: Quality,
+    /// The telemetry of arriving streams.
+    pub quality: Quality,
     pub(crate) clock: Clock,
     pub(crate) publications: Arc<Publications>,
     pub(crate) registry: Registry,

@@ -36,6 +36,104 @@ pub mod resource;
 mod resource_views;
 mod rooms;
 mod store;
+
+/// [`Store`] during a change, with the parts that it reads.
+pub(crate) struct StoreMut<'a> {
+    pub store: &'a mut Store,
+    pub cx: &'a mut Context,
+    pub grace: &'a Grace,
+    pub nodes: &'a Nodes,
+}
+
+/// [`Nodes`] during a change, with the parts that it reads.
+pub(crate) struct NodesMut<'a> {
+    pub nodes: &'a mut Nodes,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub rooms: &'a Rooms,
+}
+
+/// [`Rooms`] during a change, with the parts that it reads.
+pub(crate) struct RoomsMut<'a> {
+    pub rooms: &'a mut Rooms,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub grace: &'a Grace,
+    pub nodes: &'a Nodes,
+    pub groups: &'a Groups,
+    pub policies: &'a Policies,
+}
+
+/// [`Claims`] during a change, with the parts that it reads.
+pub(crate) struct ClaimsMut<'a> {
+    pub claims: &'a mut Claims,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub policies: &'a Policies,
+}
+
+/// [`Groups`] during a change, with the parts that it reads.
+pub(crate) struct GroupsMut<'a> {
+    pub groups: &'a mut Groups,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub overrides: &'a Overrides,
+    pub policies: &'a Policies,
+    pub router: &'a Router,
+}
+
+/// [`Overrides`] during a change, with the parts that it reads.
+pub(crate) struct OverridesMut<'a> {
+    pub overrides: &'a mut Overrides,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub nodes: &'a Nodes,
+    pub router: &'a Router,
+}
+
+/// [`Policies`] during a change, with the parts that it reads.
+pub(crate) struct PoliciesMut<'a> {
+    pub policies: &'a mut Policies,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub grace: &'a Grace,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub groups: &'a Groups,
+    pub overrides: &'a Overrides,
+    pub router: &'a Router,
+}
+
+/// [`Delivery`] during a change, with the parts that it reads and the router that it runs.
+pub(crate) struct DeliveryMut<'a> {
+    pub delivery: &'a mut Delivery,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub grace: &'a Grace,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub groups: &'a Groups,
+    pub overrides: &'a Overrides,
+    pub policies: &'a Policies,
+    pub router: &'a mut Router,
+}
+
+/// [`Traces`] during a change, with the parts that it reads.
+pub(crate) struct TracesMut<'a> {
+    pub traces: &'a mut Traces,
+    pub cx: &'a mut Context,
+    pub store: &'a Store,
+    pub nodes: &'a Nodes,
+    pub rooms: &'a Rooms,
+    pub groups: &'a Groups,
+    pub policies: &'a Policies,
+    pub router: &'a Router,
+}
+
 #[cfg(test)]
 mod tests;
 mod traces;

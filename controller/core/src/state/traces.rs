@@ -11,12 +11,8 @@ use longspan_proto::{
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
 };
-use longspan_routing::Router;
 
-use super::{
-    Output, RequestId, TracedTrack, context::Context, groups::Groups, nodes::Nodes,
-    policies::Policies, rooms::Rooms, store::Store,
-};
+use super::{Output, RequestId, TracedTrack, TracesMut};
 
 /// How long edges have to answer. The farthest answers within half a second; one that does not answer is
 /// shown as silent.
@@ -25,18 +21,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Traces under way.
 #[derive(Debug, Default)]
 pub(crate) struct Traces(BTreeMap<RequestId, Trace>);
-
-/// [`Traces`] during a change, with the parts that it reads.
-pub(crate) struct TracesMut<'a> {
-    pub traces: &'a mut Traces,
-    pub cx: &'a mut Context,
-    pub store: &'a Store,
-    pub nodes: &'a Nodes,
-    pub rooms: &'a Rooms,
-    pub groups: &'a Groups,
-    pub policies: &'a Policies,
-    pub router: &'a Router,
-}
 
 #[derive(Debug)]
 struct Trace {

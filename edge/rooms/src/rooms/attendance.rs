@@ -13,9 +13,10 @@ use longspan_proto::{
     wire::roster::MAX_NAMES,
 };
 
-use super::{Room, Rooms};
+use super::Rooms;
 use crate::{
     permit::Permit,
+    room::{Attendance, Room},
     roster::{Change, Elsewhere, Roster, Session},
 };
 
@@ -30,20 +31,6 @@ pub type Observer = Box<dyn Fn(&Arc<Room>, Change) + Send + Sync>;
 
 /// Is told that a room's members have changed. Nothing is locked while it runs.
 pub type MemberObserver = Box<dyn Fn(&Arc<Room>) + Send + Sync>;
-
-/// One session in a room's roster, until it is dropped.
-pub struct Attendance {
-    room: Arc<Room>,
-    identity: String,
-    session: u64,
-}
-
-impl Drop for Attendance {
-    fn drop(&mut self) {
-        let mut roster = self.room.roster.lock();
-        roster.close(&self.identity, self.session, unix_ms());
-    }
-}
 
 impl Room {
     /// Calls `read` with its roster, which is locked meanwhile.

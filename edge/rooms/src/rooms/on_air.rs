@@ -4,33 +4,16 @@ use std::sync::{Arc, Weak};
 
 use longspan_access::control::Marks;
 use longspan_clock::unix_ms;
-use longspan_media::{Catalog, VideoCodec};
+use longspan_media::Catalog;
 use longspan_proto::ids::Stream;
 use parking_lot::Mutex;
 
-use super::{Room, Rooms};
-use crate::{permit::Permit, roster::Change};
-
-/// A stream that is published at this edge, and its publisher.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Published {
-    /// The stream's name.
-    pub stream: Stream,
-    /// The subject of the publisher's token; empty for an anonymous one.
-    pub identity: String,
-    /// The token's `name`; may be empty.
-    pub name: String,
-    /// The [name](crate::Protocol::name) of its protocol.
-    pub protocol: &'static str,
-    /// When it started, Unix ms.
-    pub started_ms: u64,
-    /// Whether it has had audio.
-    pub has_audio: bool,
-    /// The codec, width and height, once it has had video.
-    pub video: Option<(VideoCodec, u32, u32)>,
-    /// Whether the video is a shared screen.
-    pub is_screen: bool,
-}
+use super::Rooms;
+use crate::{
+    permit::Permit,
+    room::{Published, Room},
+    roster::Change,
+};
 
 impl Room {
     /// Its streams that are published at this edge, the oldest first.

@@ -1,12 +1,20 @@
 //! The telemetry of rooms: the time of their participants, and the bytes of their users.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use longspan_clock::unix_ms;
 use longspan_proto::ids::RoomName;
 use longspan_telemetry::{Body, Row};
 
-use super::{Room, Rooms};
+use super::{Rooms, TooMany};
+use crate::{
+    metrics::{Meter, Session},
+    permit::Permit,
+    room::Room,
+};
 
 /// Rows that wait for [`Rooms::take_rows`]. Further ones are lost.
 const MAX_PENDING: usize = 100_000;
@@ -78,5 +86,16 @@ impl Rooms {
             rows.extend(entry.unreported.take(&entry.room, at_ms, span_ms));
         }
         rows
+    }
+
+    /// Starts counting a session in `room`.
+    pub fn session(&self, permit: &Permit, room: Arc<Room>) -> Session {
+        Session::new(&self.sessions, permit, room)
+    }
+
+    /// Counts the bytes of a user that has no session of its own.
+    pub fn meter(&self, permit: &Permit) -> Result<Meter, TooMany> {
+        let room = self.get(&permit.access.room)?;
+        Ok(Meter::new(&self.sessions, permit, room))
     }
 }

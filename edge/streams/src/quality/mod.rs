@@ -1,6 +1,6 @@
 //! The telemetry of the streams that arrive at this edge.
 //!
-//! A reader only counts, in a log of its own. [`Streams::take_rows`] collects the logs.
+//! A reader only counts, in a log of its own. [`Quality::take_rows`] collects the logs.
 
 mod delivery;
 mod feed;
@@ -12,17 +12,16 @@ use longspan_proto::{
     control::Delivery,
     ids::{RoomName, Stream},
 };
-use longspan_rooms::sessions::MAX_LOGS;
+use longspan_rooms::sessions::{MAX_LOGS, Sessions};
 use longspan_telemetry::{Body, Feed, Row};
 use parking_lot::Mutex;
 
 use self::delivery::Deliveries;
 pub(crate) use self::feed::{FeedLog, TrackLog};
-use crate::streams::Streams;
 
 /// The logs of one edge's readers.
 #[derive(Default)]
-pub(crate) struct Quality {
+pub struct Quality {
     feeds: Mutex<Vec<Arc<FeedLog>>>,
     deliveries: Mutex<Deliveries>,
 }
@@ -37,21 +36,25 @@ impl Quality {
         }
         log
     }
-}
 
-impl Streams {
     /// How streams have arrived in the last minute of rows, and how they have played in the last day.
-    pub fn delivery(&self) -> Delivery {
+    pub fn delivery(&self, sessions: &Sessions) -> Delivery {
         Delivery {
-            views: self.rooms.sessions.views(),
-            ..self.quality.deliveries.lock().recent()
+            views: sessions.views(),
+            ..self.deliveries.lock().recent()
         }
     }
 
     /// The rows of the `span_ms` before the Unix time `at_ms`, which is the time since the last call.
-    pub fn take_rows(&self, at_ms: u64, span_ms: u64, full_addresses: bool) -> Vec<Row> {
+    pub fn take_rows(
+        &self,
+        sessions: &Sessions,
+        at_ms: u64,
+        span_ms: u64,
+        full_addresses: bool,
+    ) -> Vec<Row> {
         let mut feeds: BTreeMap<(RoomName, Stream), Feed> = BTreeMap::new();
-        self.quality.feeds.lock().retain(|log| {
+        self.feeds.lock().retain(|log| {
             let is_read = Arc::strong_count(log) > 1;
             log.add_to(
                 feeds
@@ -60,11 +63,8 @@ impl Streams {
             );
             is_read
         });
-        self.quality.deliveries.lock().add(feeds.values());
-        let mut rows = self
-            .rooms
-            .sessions
-            .take_rows(at_ms, &mut feeds, full_addresses);
+        self.deliveries.lock().add(feeds.values());
+        let mut rows = sessions.take_rows(at_ms, &mut feeds, full_addresses);
         let feeds = feeds
             .into_iter()
             .map(|((room, _), it)| (room, Body::Feed(it)));

@@ -3,9 +3,9 @@
 use longspan_proto::ids::Generation;
 use longspan_store::{Compare, Entry, Write};
 
-use super::{ClaimsMut, Step};
+use super::Step;
 use crate::state::{
-    Claim, ClaimError, Event, StoreCall,
+    Claim, ClaimError, ClaimsMut, Event, StoreCall,
     calls::Purpose,
     key::{Key, PlatformKey},
     resource,

@@ -16,15 +16,8 @@ use longspan_proto::{
 use longspan_store::{Error, Revision, Write};
 
 use super::{
-    Claim, ClaimError, Granted, Output, RequestId, StoreCall, StoreReply,
-    calls::Purpose,
-    context::Context,
-    key::Key,
-    nodes::{Node, Nodes},
-    policies::Policies,
-    resource,
-    rooms::{Rooms, StreamName},
-    store::Store,
+    Claim, ClaimError, ClaimsMut, Granted, Output, RequestId, StoreCall, StoreReply,
+    calls::Purpose, key::Key, nodes::Node, resource, rooms::StreamName,
 };
 
 /// How often a claim is repeated because the store has changed. Each attempt is two calls.
@@ -38,16 +31,6 @@ pub(crate) struct Claims {
     /// Generations whose commit may have happened although the publisher was refused or has left. Their
     /// resources are deleted when they appear.
     uncertain: HashMap<StreamName, BTreeSet<Generation>>,
-}
-
-/// [`Claims`] during a change, with the parts that it reads.
-pub(crate) struct ClaimsMut<'a> {
-    pub claims: &'a mut Claims,
-    pub cx: &'a mut Context,
-    pub store: &'a Store,
-    pub nodes: &'a Nodes,
-    pub rooms: &'a Rooms,
-    pub policies: &'a Policies,
 }
 
 /// The claims of one stream. The first is being processed.
@@ -198,7 +181,7 @@ impl ClaimsMut<'_> {
         }
         self.check_publishing_edge(&claim.room, &claim.edge)?;
         self.store
-            .check_tenant_is_known(self.policies, &claim.room)?;
+            .check_tenant_is_known(self.policies.tenants(), &claim.room)?;
         self.check_publishers(&claim.room, &claim.stream)?;
         match self.store.refuses("no stream can be claimed now") {
             Some(why) => Err(ClaimError::Unavailable(why)),

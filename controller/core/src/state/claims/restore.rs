@@ -3,8 +3,9 @@
 use longspan_proto::ids::{NodeId, RoomName, Stream};
 use longspan_store::{Compare, Entry, Txn, Write};
 
-use super::ClaimsMut;
-use crate::state::{StoreCall, calls::Purpose, key::Key, resource, rooms::PublishedStream};
+use crate::state::{
+    ClaimsMut, StoreCall, calls::Purpose, key::Key, resource, rooms::PublishedStream,
+};
 
 impl ClaimsMut<'_> {
     /// Writes again the resources of streams that a node publishes and the store has lost. Each keeps its

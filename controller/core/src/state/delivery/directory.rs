@@ -14,8 +14,9 @@ use longspan_proto::{
     wire::Role,
 };
 
-use super::{Delivery, DeliveryMut, subsets::index::Index};
+use super::{Delivery, subsets::index::Index};
 use crate::state::{
+    DeliveryMut,
     nodes::node_to_control,
     resource::{Override, OverrideKind},
 };

@@ -8,8 +8,8 @@ use longspan_proto::{
     ids::NodeId,
 };
 
-use super::{DeliveryMut, connected};
-use crate::state::{key::GroupId, policies::MAX_PER_RELAY, resource};
+use super::connected;
+use crate::state::{DeliveryMut, key::GroupId, policies::MAX_PER_RELAY, resource};
 
 impl DeliveryMut<'_> {
     /// Sends each relay the resources of its groups if they changed since it was last sent them.

@@ -32,16 +32,10 @@ use self::{
     tickets::GivenTickets, user_keys::Keys,
 };
 use super::{
-    Conn, HeldRoom,
+    Conn, DeliveryMut, HeldRoom,
     context::Context,
-    grace::Grace,
-    groups::Groups,
     key::GroupId,
     nodes::{Node, Nodes},
-    overrides::Overrides,
-    policies::Policies,
-    rooms::Rooms,
-    store::Store,
 };
 
 #[derive(Default)]
@@ -77,20 +71,6 @@ pub(crate) struct Delivery {
     user_keys: Option<Keys>,
     /// Keys that were read while it was unknown whether the store is whole.
     unchecked_keys: Option<Keys>,
-}
-
-/// [`Delivery`] during a change, with the parts that it reads and the router that it runs.
-pub(crate) struct DeliveryMut<'a> {
-    pub delivery: &'a mut Delivery,
-    pub cx: &'a mut Context,
-    pub store: &'a Store,
-    pub grace: &'a Grace,
-    pub nodes: &'a Nodes,
-    pub rooms: &'a Rooms,
-    pub groups: &'a Groups,
-    pub overrides: &'a Overrides,
-    pub policies: &'a Policies,
-    pub router: &'a mut Router,
 }
 
 /// What a node was sent on its present connection.

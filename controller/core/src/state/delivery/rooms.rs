@@ -16,8 +16,8 @@ use longspan_proto::{
     time::Time,
 };
 
-use super::{Delivery, DeliveryMut, connected};
-use crate::state::{HeldRoom, key::GroupId, rooms::with_group};
+use super::{Delivery, connected};
+use crate::state::{DeliveryMut, HeldRoom, key::GroupId, rooms::with_group};
 
 /// Rooms that a node is sent at once per interval, and as many deferred ones again. A node that reads its
 /// messages within two intervals is never disconnected.

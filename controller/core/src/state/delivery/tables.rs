@@ -6,9 +6,9 @@ use longspan_proto::{control::to_node, ids::NodeId, time::Time};
 use longspan_routing::{Member, Router};
 use longspan_topology::routes::Version;
 
-use super::{Delivery, DeliveryMut, Recipient, computation::Computation, table_state::Push};
+use super::{Delivery, Recipient, computation::Computation, table_state::Push};
 use crate::state::{
-    Event, Output,
+    DeliveryMut, Event, Output,
     nodes::{Node, Nodes},
     store::Store,
 };

@@ -9,8 +9,8 @@ use longspan_proto::{
     wire::ticket::{CALL, SUBSCRIBE, Signer, Terms, Ticket},
 };
 
-use super::{Delivery, DeliveryMut, connected};
-use crate::state::Conn;
+use super::{Delivery, connected};
+use crate::state::{Conn, DeliveryMut};
 
 /// A ticket opens a room for so long. It is replaced at half of it, so that an edge without a controller still has six
 /// hours.

@@ -8,8 +8,8 @@ use longspan_proto::{
 };
 use serde::Deserialize;
 
-use super::{Delivery, DeliveryMut};
-use crate::state::{key::Key, nodes::Node, store::Store};
+use super::Delivery;
+use crate::state::{DeliveryMut, key::Key, nodes::Node, store::Store};
 
 /// All keys in the store.
 #[derive(Debug, Clone, Default, PartialEq)]

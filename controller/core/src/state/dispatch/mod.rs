@@ -7,9 +7,8 @@ mod rooms;
 mod store;
 
 use super::{
-    State, claims::ClaimsMut, delivery::DeliveryMut, groups::GroupsMut, nodes::NodesMut,
-    overrides::OverridesMut, policies::PoliciesMut, rooms::RoomsMut, store::StoreMut,
-    traces::TracesMut,
+    ClaimsMut, DeliveryMut, GroupsMut, NodesMut, OverridesMut, PoliciesMut, RoomsMut, State,
+    StoreMut, TracesMut,
 };
 
 impl State {

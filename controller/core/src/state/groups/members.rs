@@ -7,11 +7,12 @@ use longspan_proto::{
     time::Time,
 };
 
-use super::{Groups, GroupsMut};
+use super::Groups;
 use crate::{
     placement::{LeaderReport, MemberState},
     state::{
-        GroupStatus, context::Context, key::GroupId, nodes::Nodes, overrides::Overrides, resource,
+        GroupStatus, GroupsMut, context::Context, key::GroupId, nodes::Nodes, overrides::Overrides,
+        resource,
     },
 };
 

@@ -23,22 +23,18 @@ use longspan_proto::{
     time::Time,
     wire::Role,
 };
-use longspan_routing::Router;
 use longspan_store::Error;
 use longspan_topology::ring::Ring;
 
 use self::pool::Pool;
 use super::{
-    Event, HeldGroup, RecoveryRequest, RequestId,
+    Event, GroupsMut, HeldGroup, RecoveryRequest, RequestId,
     calls::{GroupsChange, Initiator},
-    context::{Context, schedule},
+    context::schedule,
     key::{GroupId, Key},
-    nodes::Nodes,
-    overrides::Overrides,
-    policies::Policies,
     resource,
     rooms::Rooms,
-    store::{Store, commit::Change},
+    store::commit::Change,
 };
 use crate::limits::Limits;
 
@@ -65,18 +61,6 @@ pub(crate) struct Groups {
     rings: HashMap<Pool, Ring>,
     /// Resources changed since the router was told which relays share a group.
     peers_changed: bool,
-}
-
-/// [`Groups`] during a change, with the parts that it reads.
-pub(crate) struct GroupsMut<'a> {
-    pub groups: &'a mut Groups,
-    pub cx: &'a mut Context,
-    pub store: &'a Store,
-    pub nodes: &'a Nodes,
-    pub rooms: &'a Rooms,
-    pub overrides: &'a Overrides,
-    pub policies: &'a Policies,
-    pub router: &'a Router,
 }
 
 struct Known {

@@ -10,13 +10,13 @@ use longspan_routing::Router;
 use longspan_topology::graph;
 
 use super::{
-    Groups, GroupsMut, MAX_RESTORED, RECONCILE_DELAY, max_confined_groups,
+    Groups, MAX_RESTORED, RECONCILE_DELAY, max_confined_groups,
     pool::{Pool, is_allowed},
 };
 use crate::{
     placement::{self, Backbone, GroupFacts, Loads, MemberState, Requirements, Site, Step},
     state::{
-        Event,
+        Event, GroupsMut,
         calls::GroupsChange,
         context::schedule,
         key::GroupId,

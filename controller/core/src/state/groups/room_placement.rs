@@ -5,10 +5,10 @@ use longspan_proto::ids::{Generation, RoomName};
 use longspan_topology::ring::Ring;
 
 use super::{
-    Groups, GroupsMut,
+    Groups,
     pool::{Pool, is_allowed},
 };
-use crate::state::{key::GroupId, nodes::Node, rooms::with_group};
+use crate::state::{GroupsMut, key::GroupId, nodes::Node, rooms::with_group};
 
 impl Groups {
     fn group_on_ring(&mut self, pool: &Pool, room: &RoomName) -> Option<GroupId> {

@@ -10,9 +10,10 @@ use std::{
 
 use longspan_proto::{control, ids::NodeId};
 
-use super::{Nodes, NodesMut};
+use super::Nodes;
 use crate::state::{
-    CloseReason, Event, Join, MembershipAction, MembershipRequest, Output, RequestError, RequestId,
+    CloseReason, Event, Join, MembershipAction, MembershipRequest, NodesMut, Output, RequestError,
+    RequestId,
     calls::Initiator,
     context::Context,
     key::{Key, Target},

@@ -28,11 +28,8 @@ use longspan_store::LeaseId;
 use self::{membership::Membership, name_conflicts::NameConflicts, unheard::Unheard};
 use super::{
     CallId, Caller, Conn, Event, GroupStatus, NodeStatus, RequestError, RetentionLimits,
-    context::Context,
     key::{GroupId, Key},
     nearest, resource,
-    rooms::Rooms,
-    store::Store,
 };
 
 /// Other parts read it as a map of nodes by their names.
@@ -45,14 +42,6 @@ pub(crate) struct Nodes {
     membership: Membership,
     unheard: Unheard,
     name_conflicts: NameConflicts,
-}
-
-/// [`Nodes`] during a change, with the parts that it reads.
-pub(crate) struct NodesMut<'a> {
-    pub nodes: &'a mut Nodes,
-    pub cx: &'a mut Context,
-    pub store: &'a Store,
-    pub rooms: &'a Rooms,
 }
 
 /// A node that has a session or a lease.

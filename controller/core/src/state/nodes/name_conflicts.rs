@@ -12,8 +12,8 @@ use longspan_proto::{
 };
 use longspan_store::LeaseId;
 
-use super::{Nodes, NodesMut};
-use crate::state::{CloseReason, Conn, Event, Join, Output, context::Context, resource};
+use super::Nodes;
+use crate::state::{CloseReason, Conn, Event, Join, NodesMut, Output, context::Context, resource};
 
 /// How long the connected process has to answer. A node waits twice as long for its welcome.
 const TIMEOUT: Duration = Duration::from_secs(1);

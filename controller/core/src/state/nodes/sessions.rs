@@ -13,9 +13,10 @@ use longspan_proto::{
 use longspan_routing::Report;
 use longspan_store::LeaseId;
 
-use super::{Node, Nodes, NodesMut, directory_entry};
+use super::{Node, Nodes, directory_entry};
 use crate::state::{
-    CloseReason, Conn, Event, GroupStatus, HeldGroup, Join, NodeStatus, Output, PolicyReport,
+    CloseReason, Conn, Event, GroupStatus, HeldGroup, Join, NodeStatus, NodesMut, Output,
+    PolicyReport,
     context::Context,
     key::{GroupId, Key},
     resource,

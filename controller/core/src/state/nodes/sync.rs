@@ -3,8 +3,8 @@
 use longspan_proto::ids::NodeId;
 use longspan_store::{Error, LeaseId, MAX_OPERATIONS, Write};
 
-use super::{Node, Nodes, NodesMut};
-use crate::state::{CallId, StoreCall, StoreReply, calls::Purpose, key::Key, resource};
+use super::{Node, Nodes};
+use crate::state::{CallId, NodesMut, StoreCall, StoreReply, calls::Purpose, key::Key, resource};
 
 /// What follows the store's reply to a node's call.
 pub(crate) enum NextSync {

@@ -7,8 +7,8 @@ use std::{
 
 use longspan_proto::ids::{NodeId, RoomName};
 
-use super::{Node, Nodes, NodesMut};
-use crate::state::{context::Context, resource::KnownNode};
+use super::{Node, Nodes};
+use crate::state::{NodesMut, context::Context, resource::KnownNode};
 
 /// A double lesson may run behind a closed border.
 // limit: time for which a class at a cut-off edge is waited for | room | The class, its recording and its restreams end

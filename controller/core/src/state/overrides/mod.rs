@@ -16,20 +16,17 @@ use longspan_proto::{
     ids::{Net, NodeId, Region},
     time::Time,
 };
-use longspan_routing::{
-    CostOverride, LinkOverride, NodeOverride, Overrides as RouterOverrides, Router,
-};
+use longspan_routing::{CostOverride, LinkOverride, NodeOverride, Overrides as RouterOverrides};
 use longspan_store::Error;
 
 use super::{
-    Event, Now, Output, OverrideAction, OverrideRequest, RequestId,
+    Event, Now, Output, OverrideAction, OverrideRequest, OverridesMut, RequestId,
     calls::Initiator,
     context::Context,
     key::{Key, Link, Scope, Target},
-    nodes::{Node, Nodes},
+    nodes::Node,
     resource::{self, OverrideKind},
     store::{
-        Store,
         commit::{Change, answer_change},
         set_entry,
     },
@@ -47,15 +44,6 @@ pub(crate) struct Overrides {
     /// The region of each node. Only kept up to date while an override names a region, or there are tariffs.
     regions: BTreeMap<NodeId, Region>,
     tariffs: BTreeMap<Net, tariffs::Tariff>,
-}
-
-/// [`Overrides`] during a change, with the parts that it reads.
-pub(crate) struct OverridesMut<'a> {
-    pub overrides: &'a mut Overrides,
-    pub cx: &'a mut Context,
-    pub store: &'a Store,
-    pub nodes: &'a Nodes,
-    pub router: &'a Router,
 }
 
 impl Overrides {

@@ -2,9 +2,9 @@
 
 use std::mem::discriminant;
 
-use super::{Overrides, OverridesMut};
+use super::Overrides;
 use crate::state::{
-    RequestError,
+    OverridesMut, RequestError,
     key::{Scope, Target},
     nodes::Nodes,
 };

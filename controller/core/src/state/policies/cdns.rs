@@ -10,8 +10,8 @@ use longspan_proto::{
 use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
-use super::{Policies, PoliciesMut};
-use crate::state::{key, resource::Expiry, store::set_entry};
+use super::Policies;
+use crate::state::{PoliciesMut, key, resource::Expiry, store::set_entry};
 
 /// A tenant, or one of its rooms.
 pub type Scope = (Tenant, Option<Room>);

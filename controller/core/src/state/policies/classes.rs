@@ -8,8 +8,8 @@ use std::{collections::BTreeSet, time::Duration};
 use longspan_routing::Router;
 use longspan_store::Compare;
 
-use super::{Policies, PoliciesMut};
-use crate::state::{RequestError, calls::Initiator, key::Key, resource, store::Store};
+use super::Policies;
+use crate::state::{PoliciesMut, RequestError, calls::Initiator, key::Key, resource, store::Store};
 
 /// How long a class stays after its last use: far longer than the commit of a policy that uses it again takes.
 const KEPT_UNUSED: Duration = Duration::from_secs(120);

@@ -3,8 +3,6 @@
 
 pub mod resource;
 
-use std::collections::BTreeMap;
-
 use longspan_api::Quotas;
 use longspan_proto::{
     control,
@@ -12,8 +10,9 @@ use longspan_proto::{
 };
 use longspan_topology::policy::Mode;
 
-use super::{Policies, PoliciesMut};
+use super::Policies;
 use crate::state::{
+    PoliciesMut,
     context::{Context, schedule},
     rooms::Rooms,
     store::set_entry,
@@ -140,19 +139,4 @@ impl PoliciesMut<'_> {
         let rooms = self.rooms.of_tenant(tenant);
         rooms.map(|(name, _)| name.clone()).collect()
     }
-}
-
-/// No room of the tenant sorts before this name.
-pub(crate) fn first_room(tenant: &Tenant) -> Option<RoomName> {
-    let (tenant, room) = (tenant.clone(), "-".parse().ok()?);
-    Some(RoomName { tenant, room })
-}
-
-/// The entries of a tenant's rooms.
-pub(crate) fn of_tenant<'a, T>(
-    all: &'a BTreeMap<RoomName, T>,
-    tenant: &'a Tenant,
-) -> impl Iterator<Item = (&'a RoomName, &'a T)> {
-    let rooms = (first_room(tenant).into_iter()).flat_map(|first| all.range(first..));
-    rooms.take_while(move |(name, _)| name.tenant == *tenant)
 }

@@ -7,15 +7,11 @@ use longspan_store::Compare;
 use super::{
     Policies,
     lock::{is_within, new_lock},
-    requests::{check_residency, new_path_policy},
+    requests::{check_residency, merge, new_path_policy},
 };
 use crate::state::{
-    DefaultPolicyRequest, RequestError,
-    context::Context,
-    nodes::Nodes,
-    overrides::Overrides,
-    resource::{Policy, Retention},
-    store::Store,
+    DefaultPolicyRequest, RequestError, context::Context, nodes::Nodes, overrides::Overrides,
+    resource::Policy, store::Store,
 };
 
 impl Policies {
@@ -72,15 +68,6 @@ impl Policies {
             is_with_room: false,
         };
         Ok((policy, condition))
-    }
-}
-
-/// The limits of `new`, and those of `old` where it has none.
-pub(super) fn merge(new: Retention, old: Retention) -> Retention {
-    Retention {
-        messages: new.messages.or(old.messages),
-        bytes: new.bytes.or(old.bytes),
-        age_ms: new.age_ms.or(old.age_ms),
     }
 }
 

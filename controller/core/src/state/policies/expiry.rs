@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{BULK, encode};
 
-use super::{PoliciesMut, cdns::Cdn};
+use super::cdns::Cdn;
 use crate::state::{
+    PoliciesMut,
     calls::Initiator,
     controls::resource::{DAY_MS, UNUSED_MS},
     key::{Key, PlatformKey},

@@ -9,14 +9,14 @@ use longspan_store::MAX_OVER;
 use longspan_topology::policy::MAX_CLASSES;
 
 use super::{
-    Policies, PoliciesMut,
-    controls::of_tenant,
+    Policies,
     expiry::{ALWAYS_KEPT, MIN_AGE_MS},
 };
 use crate::state::{
-    RequestError,
+    PoliciesMut, RequestError,
     context::Context,
     resource::{PathPolicy, Policy, Retention},
+    rooms::of_tenant,
 };
 
 /// Once half of the classes are taken, a tenant with this many gets no new one.

@@ -31,21 +31,15 @@ use longspan_proto::{
     ids::{Generation, NodeId, RoomName, Tenant},
     time::Time,
 };
-use longspan_routing::Router;
 
 use self::cdns::Cdns;
 use super::{
-    PolicyState,
+    PoliciesMut, PolicyState,
     calls::Initiator,
-    context::{Context, schedule},
-    grace::Grace,
-    groups::Groups,
+    context::schedule,
     key::Key,
-    nodes::Nodes,
-    overrides::Overrides,
     resource::{self, PathPolicy, Retention},
-    rooms::Rooms,
-    store::{Store, set_entry},
+    store::set_entry,
 };
 
 /// Changes are gathered for this long before relays are sent them: those of a group's members concern
@@ -76,19 +70,6 @@ pub(crate) struct Policies {
     due: Option<Time>,
     /// Nothing is pushed before this time.
     next_push: Time,
-}
-
-/// [`Policies`] during a change, with the parts that it reads.
-pub(crate) struct PoliciesMut<'a> {
-    pub policies: &'a mut Policies,
-    pub cx: &'a mut Context,
-    pub store: &'a Store,
-    pub grace: &'a Grace,
-    pub nodes: &'a Nodes,
-    pub rooms: &'a Rooms,
-    pub groups: &'a Groups,
-    pub overrides: &'a Overrides,
-    pub router: &'a Router,
 }
 
 impl resource::Policy {

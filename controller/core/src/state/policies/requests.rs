@@ -5,17 +5,16 @@ use longspan_routing::Router;
 use longspan_topology::graph::{self, Country};
 
 use super::{
-    Policies, PoliciesMut, classes::class_number, defaults::merge, lock::bounds, residency,
-    scope::check_scope_all, wire_version,
+    Policies, classes::class_number, lock::bounds, residency, scope::check_scope_all, wire_version,
 };
 use crate::state::{
-    Event, Output, PathPolicyChange, PolicyRequest, RequestError, RequestId,
+    Event, Output, PathPolicyChange, PoliciesMut, PolicyRequest, RequestError, RequestId,
     calls::Initiator,
     context::Context,
     key::Key,
     nodes::Nodes,
     overrides::Overrides,
-    resource::{self, Expiry, PathPolicy, Scope},
+    resource::{self, Expiry, PathPolicy, Retention, Scope},
     store::{Store, commit::Change},
 };
 
@@ -225,4 +224,13 @@ pub(super) fn new_path_policy(
         class,
         scope,
     }))
+}
+
+/// The limits of `new`, and those of `old` where it has none.
+pub(super) fn merge(new: Retention, old: Retention) -> Retention {
+    Retention {
+        messages: new.messages.or(old.messages),
+        bytes: new.bytes.or(old.bytes),
+        age_ms: new.age_ms.or(old.age_ms),
+    }
 }

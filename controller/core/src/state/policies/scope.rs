@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 use longspan_proto::ids::RoomName;
 
-use super::{Policies, PoliciesMut};
+use super::Policies;
 use crate::{
     placement::MEMBERS,
     state::{
-        RequestError,
+        PoliciesMut, RequestError,
         context::{Context, schedule},
         groups::Groups,
         nodes::Nodes,

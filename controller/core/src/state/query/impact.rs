@@ -9,20 +9,15 @@ use longspan_proto::{
 };
 use longspan_routing::Router;
 
-use super::{
-    jobs::published_rooms,
-    nodes::check_membership_request,
-    policies::{new_policy, plan_default_policy, stream_class},
-    preview::preview_override,
-};
+use super::policies::{new_policy, plan_default_policy, stream_class};
 use crate::state::{
-    DefaultPolicyRequest, MembershipAction, MembershipRequest, OverrideAction, OverrideRequest,
-    PolicyRequest, RequestError, State,
+    DefaultPolicyRequest, MembershipAction, MembershipRequest, OverrideRequest, PolicyRequest,
+    RequestError, State,
     groups::pool::is_allowed,
     key::{GroupId, Target},
     nodes::Node,
     policies::defaults::combine,
-    resource::{OverrideKind, PathPolicy, Policy, Scope},
+    resource::{PathPolicy, Policy, Scope},
     rooms::Room,
 };
 
@@ -111,19 +106,6 @@ pub fn membership_impact(
         &format!("users or their messages depend on {id}"),
         None,
     ))
-}
-
-/// The impact of an override that is about to be set.
-pub fn override_impact(state: &State, request: &OverrideRequest) -> Option<Impact> {
-    match request.action {
-        OverrideAction::Set(OverrideKind::Drain { .. }) => drain_impact(state, &request.target),
-        OverrideAction::Set(OverrideKind::Cordon | OverrideKind::Pin { .. })
-            if published_rooms(state).next().is_some() =>
-        {
-            preview_override(state, request).ok()?.impact
-        }
-        _ => None,
-    }
 }
 
 /// Users of a drained edge continue at another one, if there is one that their room permits.
@@ -374,4 +356,13 @@ fn opposite(target: &Target, verb: &str) -> String {
             )
         }
     }
+}
+
+/// Fails if a request would be refused now.
+pub fn check_membership_request(
+    state: &State,
+    asked: &MembershipRequest,
+) -> Result<(), RequestError> {
+    let (cx, store) = (&state.cx, &state.store);
+    state.nodes.membership_change(cx, store, asked).map(drop)
 }

@@ -7,6 +7,7 @@ mod impact;
 pub mod jobs;
 mod limits;
 mod nodes;
+mod path_changes;
 pub(super) mod policies;
 mod policy_removal;
 mod preview;

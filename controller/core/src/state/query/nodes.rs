@@ -20,7 +20,7 @@ use super::{
     groups::{count_groups, group_memberships},
 };
 use crate::state::{
-    Conn, MembershipRequest, RequestError, State,
+    Conn, RequestError, State,
     delivery::{table_state::TableState, tables::format_version},
     nodes::{Node, node_to_control},
     resource::{self, OverrideKind},
@@ -250,15 +250,6 @@ pub fn edge_loads(state: &State) -> Vec<LoadedEdge> {
         })
     });
     loads.collect()
-}
-
-/// Fails if a request would be refused now.
-pub fn check_membership_request(
-    state: &State,
-    asked: &MembershipRequest,
-) -> Result<(), RequestError> {
-    let (cx, store) = (&state.cx, &state.store);
-    state.nodes.membership_change(cx, store, asked).map(drop)
 }
 
 /// The node that has this connection.

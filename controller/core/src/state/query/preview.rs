@@ -1,22 +1,18 @@
 //! What an override would change, before an operator asks for it.
 
-use longspan_api::{OverridePreview, PathChange, StreamChange, StreamChanges, hop_nets};
-use longspan_proto::ids::NodeId;
+use longspan_api::{Impact, OverridePreview, PathChange, StreamChanges};
 use longspan_routing::{HOLD, Router};
-use longspan_topology::routes::Path;
 
 use super::{
     edge_drain::drained_edges_warning,
     impact::{drain_impact, routing_impact},
-    policies::stream_class,
+    jobs::published_rooms,
+    path_changes::{path_change, stream_changes},
     relay_drain::region_drain_warning,
 };
 use crate::state::{
     Now, OverrideAction, OverrideRequest, RequestError, State, key::Target, resource::OverrideKind,
 };
-
-/// The most streams that a preview names.
-const MAX_STREAMS: usize = 200;
 
 /// What an override would change. Fails as the request itself would.
 pub fn preview_override(
@@ -71,39 +67,6 @@ pub fn preview_override(
     Ok(preview)
 }
 
-/// Streams that would take another path by the tables of this router.
-pub(super) fn stream_changes(state: &State, router: &Router) -> StreamChanges {
-    let mut changes = StreamChanges::default();
-    for (name, room) in state.rooms.iter() {
-        for (stream, published) in &room.streams {
-            let class = stream_class(state, name, &published.resource);
-            let origin = &published.resource.origin;
-            for edge in room.edges.keys().filter(|edge| *edge != origin) {
-                let before = state.nodes.path(&state.router, class, edge, origin);
-                let after = state
-                    .nodes
-                    .path_by(&state.router, router, class, edge, origin);
-                if before == after {
-                    continue;
-                }
-                if changes.streams.len() >= MAX_STREAMS {
-                    changes.more_streams += 1;
-                    continue;
-                }
-                changes.streams.push(StreamChange {
-                    room: name.room.to_string(),
-                    tenant: name.tenant.to_string(),
-                    stream: stream.clone(),
-                    edge: edge.clone(),
-                    before,
-                    after,
-                });
-            }
-        }
-    }
-    changes
-}
-
 fn path_changes(before: &Router, after: &Router) -> Vec<PathChange> {
     let mut changes = Vec::new();
     for (from, table) in before.tables() {
@@ -120,20 +83,15 @@ fn path_changes(before: &Router, after: &Router) -> Vec<PathChange> {
     changes
 }
 
-pub(super) fn path_change(
-    from: &NodeId,
-    to: &NodeId,
-    before: &Path,
-    after: Option<&Path>,
-) -> PathChange {
-    let nodes = |path: &Path| path.hops.iter().map(|hop| hop.node.clone()).collect();
-    let nets = |path: &Path| hop_nets(path.hops.iter().map(|hop| (&*hop.node, &*hop.net)));
-    PathChange {
-        from: from.clone(),
-        to: to.clone(),
-        before: nodes(before),
-        after: after.map(nodes).unwrap_or_default(),
-        before_nets: nets(before),
-        after_nets: after.map(nets).unwrap_or_default(),
+/// The impact of an override that is about to be set.
+pub fn override_impact(state: &State, request: &OverrideRequest) -> Option<Impact> {
+    match request.action {
+        OverrideAction::Set(OverrideKind::Drain { .. }) => drain_impact(state, &request.target),
+        OverrideAction::Set(OverrideKind::Cordon | OverrideKind::Pin { .. })
+            if published_rooms(state).next().is_some() =>
+        {
+            preview_override(state, request).ok()?.impact
+        }
+        _ => None,
     }
 }

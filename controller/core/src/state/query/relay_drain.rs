@@ -11,7 +11,7 @@ use super::{
     groups::group_memberships,
     impact::drain_impact,
     nodes::edges_at,
-    preview::{path_change, stream_changes},
+    path_changes::{path_change, stream_changes},
 };
 use crate::{
     placement::{self, Loads, MEMBERS, MemberState, Requirements},

@@ -22,15 +22,11 @@ use longspan_store::{Error, LeaseId};
 
 use self::moves::Moves;
 use super::{
-    HeldRoom, MoveStage, RequestError,
+    HeldRoom, MoveStage, RequestError, RoomsMut,
     calls::Initiator,
-    context::Context,
-    grace::Grace,
-    groups::Groups,
     key::{GroupId, Key},
     nearest,
     nodes::{Node, Nodes},
-    policies::{Policies, controls::of_tenant},
     resource::{self, LastMove, PendingMove, TransferId},
     store::Store,
 };
@@ -51,17 +47,6 @@ pub(crate) struct Rooms {
     /// The streams published at each edge.
     held: HashMap<NodeId, BTreeSet<StreamName>>,
     moves: Moves,
-}
-
-/// [`Rooms`] during a change, with the parts that it reads.
-pub(crate) struct RoomsMut<'a> {
-    pub rooms: &'a mut Rooms,
-    pub cx: &'a mut Context,
-    pub store: &'a Store,
-    pub grace: &'a Grace,
-    pub nodes: &'a Nodes,
-    pub groups: &'a Groups,
-    pub policies: &'a Policies,
 }
 
 #[derive(Debug, Default)]
@@ -324,4 +309,19 @@ impl RoomsMut<'_> {
 /// an empty store finds the room's log.
 pub(crate) fn with_group(digest: u64, group: GroupId) -> u64 {
     u64::from(group.era()) << 60 | (group.counter() & 0xffff) << 44 | digest & ((1 << 44) - 1)
+}
+
+/// The entries of a tenant's rooms.
+pub(crate) fn of_tenant<'a, T>(
+    all: &'a BTreeMap<RoomName, T>,
+    tenant: &'a Tenant,
+) -> impl Iterator<Item = (&'a RoomName, &'a T)> {
+    let rooms = (first_room(tenant).into_iter()).flat_map(|first| all.range(first..));
+    rooms.take_while(move |(name, _)| name.tenant == *tenant)
+}
+
+/// No room of the tenant sorts before this name.
+pub(crate) fn first_room(tenant: &Tenant) -> Option<RoomName> {
+    let (tenant, room) = (tenant.clone(), "-".parse().ok()?);
+    Some(RoomName { tenant, room })
 }

@@ -17,10 +17,10 @@ use longspan_proto::{
 };
 
 use self::target::NoTarget;
-use super::{Rooms, RoomsMut};
+use super::Rooms;
 use crate::state::{
     Event, MoveProgress, MoveReport, MoveRequest, MoveStage, MoveStarted, MoveTarget, Output,
-    RequestError, RequestId,
+    RequestError, RequestId, RoomsMut,
     calls::Initiator,
     context::schedule,
     groups::pool::Pool,

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use longspan_proto::ids::RoomName;
 use longspan_store::Compare;
 
-use super::{Room, Rooms, RoomsMut};
+use super::{Room, Rooms};
 use crate::state::{
+    RoomsMut,
     calls::Initiator,
     key::{GroupId, Key},
     resource,

@@ -7,8 +7,9 @@ use longspan_proto::ids::{NodeId, RoomName, Tenant};
 use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
-use super::{Rooms, RoomsMut};
+use super::Rooms;
 use crate::state::{
+    RoomsMut,
     key::{self, Key},
     nodes::Nodes,
     resource,

@@ -5,12 +5,8 @@ use longspan_proto::{
     share,
 };
 
-use super::{Rooms, RoomsMut};
-use crate::state::{
-    context::Context,
-    nodes::Nodes,
-    policies::{Policies, controls::first_room},
-};
+use super::{Rooms, first_room};
+use crate::state::{RoomsMut, context::Context, nodes::Nodes, policies::Policies};
 
 impl Rooms {
     /// The rooms that count against a tenant's quota, in the order in which they were occupied.

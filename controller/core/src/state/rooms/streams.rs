@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use longspan_proto::ids::{NodeId, RoomName, Stream};
 
-use super::{PublishedStream, Rooms, RoomsMut, StreamName};
-use crate::state::{Event, HeldStream, context::Context, policies::Policies, resource};
+use super::{PublishedStream, Rooms, StreamName};
+use crate::state::{Event, HeldStream, RoomsMut, context::Context, policies::Policies, resource};
 
 impl Rooms {
     pub fn published(&self, name: &RoomName, stream: &Stream) -> Option<&PublishedStream> {

@@ -17,13 +17,13 @@ use longspan_proto::{
 use longspan_store::{self as store, ELECTION, Revision, audit, decode, encode};
 use serde::{Deserialize, Serialize};
 
-use super::{Store, StoreMut, StoredValue, commit::Change};
+use super::{Store, StoredValue, commit::Change};
 use crate::state::{
-    ClaimError, Event, Join, Output, RecoveryRequest, RequestError, RequestId,
+    ClaimError, Event, Join, Output, RecoveryRequest, RequestError, RequestId, StoreMut,
     calls::Initiator,
     controls::resource,
     key::{Key, PlatformKey},
-    policies::Policies,
+    policies::controls::resource::Tenant as Settings,
 };
 
 const KEY: Key = Key::Platform(PlatformKey::StoreLoss);
@@ -160,12 +160,12 @@ impl Store {
     /// Edges still accept the keys of a lost tenant, but nobody knows the residency of its new classes.
     pub fn check_tenant_is_known(
         &self,
-        policies: &Policies,
+        tenants: &BTreeMap<Tenant, Settings>,
         room: &RoomName,
     ) -> Result<(), ClaimError> {
         let tenant = &room.tenant;
         let is_known = || {
-            policies.tenants().contains_key(tenant)
+            tenants.contains_key(tenant)
                 || *tenant == Tenant::default_tenant()
                 || self.loss.running.contains(room)
         };

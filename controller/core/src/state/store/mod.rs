@@ -10,15 +10,7 @@ use longspan_store::{self as store, Entry, LeaseId, Revision, Snapshot, Write, d
 use serde::de::DeserializeOwned;
 
 use self::loss::StoreLoss;
-use super::{
-    Event, StoreCall,
-    calls::Purpose,
-    context::Context,
-    grace::Grace,
-    key::Key,
-    nodes::{Node, Nodes},
-    resource,
-};
+use super::{Event, StoreCall, StoreMut, calls::Purpose, key::Key, resource};
 
 #[derive(Default)]
 pub(crate) struct Store {
@@ -39,14 +31,6 @@ pub(crate) struct Store {
     read_revision: Revision,
     /// The store's resources, as far as they are known.
     mirror: BTreeMap<Key, StoredValue>,
-}
-
-/// [`Store`] during a change, with the parts that it reads.
-pub(crate) struct StoreMut<'a> {
-    pub store: &'a mut Store,
-    pub cx: &'a mut Context,
-    pub grace: &'a Grace,
-    pub nodes: &'a Nodes,
 }
 
 /// A resource as the store had it last.
@@ -232,13 +216,12 @@ impl Store {
 impl StoreMut<'_> {
     /// Ends the leases of earlier runs of nodes that are connected as a new run.
     pub fn revoke_stale_leases(&mut self) {
-        let stale = |node: &Node| {
+        let stale = self.nodes.values().filter_map(|node| {
             let stored = self.store.mirror.get(&Key::Node(node.info.id.clone()))?;
             let lease = stored.lease?;
             (node.conn.is_some() && lease != node.lease).then_some(lease)
-        };
-        let leases: Vec<LeaseId> = self.nodes.values().filter_map(stale).collect();
-        for lease in leases {
+        });
+        for lease in Vec::from_iter(stale) {
             self.revoke(lease);
         }
     }

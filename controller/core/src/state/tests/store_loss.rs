@@ -112,7 +112,11 @@ fn a_new_leader_notices_one_lost_audit_record_and_its_successor_knows() {
     let State {
         store, policies, ..
     } = world.state();
-    assert!(store.check_tenant_is_known(policies, &lost).is_err());
+    assert!(
+        store
+            .check_tenant_is_known(policies.tenants(), &lost)
+            .is_err()
+    );
     world.input(0, Input::EraRaised(1));
     world.settle();
 

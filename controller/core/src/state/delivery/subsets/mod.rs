@@ -12,8 +12,8 @@ use longspan_proto::{
     ids::{NodeId, RoomName},
 };
 
-use super::{Delivery, DeliveryMut};
-use crate::state::{Output, nodes::Node};
+use super::Delivery;
+use crate::state::{DeliveryMut, Output, nodes::Node};
 
 /// An edge with more peers, as in a broadcast, gets the whole directory and the paths to all relays.
 const MOST_PEERS: usize = 256;

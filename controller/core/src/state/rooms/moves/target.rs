@@ -4,8 +4,7 @@ use longspan_proto::ids::{Region, RoomName};
 
 use super::MAX_MOVES;
 use crate::state::{
-    MoveRequest, MoveTarget, RequestError, groups::pool::Pool, key::GroupId, nearest,
-    rooms::RoomsMut,
+    MoveRequest, MoveTarget, RequestError, RoomsMut, groups::pool::Pool, key::GroupId, nearest,
 };
 
 /// Why a move cannot start.
