@@ -160,7 +160,7 @@ async fn plays(page: &mut Page) {
 }
 
 async fn is(page: &mut Page, what: &str, expression: &str) {
-    const SHOWN: &str = "JSON.stringify([location.href, document.body.innerText, window.pictures, document.querySelector('#log').textContent])";
+    const SHOWN: &str = "JSON.stringify([location.href, document.body?.innerText, window.pictures, document.querySelector('#log')?.textContent])";
     eventually(what, async || match page.eval(expression).await == true {
         true => Ok(()),
         false => Err(page.eval(SHOWN).await),
