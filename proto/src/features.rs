@@ -174,6 +174,13 @@ pub const SAFEGUARDS: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Classes start without a controller: snapshots, registries, proposed generations, room actions and homes.
+pub const AUTONOMY: Feature = Feature {
+    bit: 1 << 23,
+    name: "autonomy",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -199,6 +206,7 @@ pub const SUPPORTED: &[Feature] = &[
     SLIDES,
     SUBSETS,
     SAFEGUARDS,
+    AUTONOMY,
 ];
 
 /// The bits that this release announces in a link's hello.
@@ -239,6 +247,7 @@ mod tests {
         ("0.2", 0x1fff, 0xf),
         ("0.3", 0x3f_ffff, 0xf),
         ("0.4", 0x7f_ffff, 0xf),
+        ("0.5", 0xff_ffff, 0xf),
     ];
 
     #[test]

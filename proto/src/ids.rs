@@ -11,6 +11,8 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use crate::hash::{FNV_OFFSET, fnv1a, mix64};
+
 /// Why a name is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
@@ -259,6 +261,18 @@ impl Generation {
     pub fn new(era: u16, counter: u64) -> Generation {
         debug_assert!(counter < 1 << 48);
         Generation(u64::from(era) << 48 | counter)
+    }
+
+    /// The generation of a claim at `edge` that is higher than this one, in the same era. Its counter is the time in
+    /// sixteenths of a second, followed by 12 bits of the edge's name, so claims that do not know of each other are ordered too.
+    pub fn next_at(self, unix_ms: u64, edge: &NodeId) -> Generation {
+        const EDGE_BITS: u32 = 12;
+        let tick = (unix_ms.saturating_mul(16) / 1_000).max((self.counter() >> EDGE_BITS) + 1);
+        let edge = mix64(fnv1a(FNV_OFFSET, edge.bytes())) >> (64 - EDGE_BITS);
+        Generation::new(
+            self.era(),
+            tick.min((1 << (48 - EDGE_BITS)) - 1) << EDGE_BITS | edge,
+        )
     }
 
     /// The store's era.

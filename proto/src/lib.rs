@@ -11,6 +11,7 @@
 //! * [`hash`]: hashes that are the same in every version.
 //! * [`pace`]: the intervals and timeouts that the leader sets for nodes.
 //! * [`share`]: a tenant's share of a limit.
+//! * [`snapshot`]: the keys of what relays know without a controller.
 //! * [`erasure`]: what an erasure covers; [`own_stream`]: the streams that are named for a participant.
 //! * [`text`]: decoding of text files that people write.
 //! * [`time`]: clock values, which pure cores take as arguments.
@@ -32,6 +33,7 @@ pub mod livekit;
 pub mod own_stream;
 pub mod pace;
 pub mod share;
+pub mod snapshot;
 pub mod stream_key;
 pub mod text;
 pub mod time;

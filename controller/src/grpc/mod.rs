@@ -277,6 +277,13 @@ impl Nodes for Service {
         self.verified_token(request).await.map(Response::new)
     }
 
+    async fn record_actions(
+        &self,
+        _: Request<longspan_proto::control::RoomActions>,
+    ) -> Result<Response<longspan_proto::control::Done>, Status> {
+        Err(Status::unimplemented("record_actions"))
+    }
+
     async fn control_room(
         &self,
         request: Request<ControlRequest>,

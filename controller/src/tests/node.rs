@@ -175,6 +175,7 @@ impl Node {
         identity: &str,
     ) -> Result<control::ClaimReply, Status> {
         let request = ClaimRequest {
+            proposal: None,
             session: self.session,
             connection: self.connection,
             edge: self.info.id.clone(),

@@ -66,6 +66,7 @@ async fn node_name_must_match_its_certificate() {
     assert_eq!(result.code(), Code::PermissionDenied);
     assert!(result.message().contains("hk-edge"), "{result}");
     let request = longspan_proto::control::ClaimRequest {
+        proposal: None,
         session: edge.session,
         connection: 0,
         edge: "hk-edge".into(),

@@ -36,6 +36,10 @@ pub enum Verb {
     Meeting = 7,
     /// Fetches a slide from an edge that can read its store.
     Slide = 8,
+    /// Registers an edge's rooms and streams with a relay. The opening's room only names a tenant.
+    Register = 9,
+    /// Asks another edge for a room's participants.
+    Participants = 10,
 }
 
 /// The opening of a call.
@@ -123,6 +127,8 @@ impl Open {
                 6 => Verb::Move,
                 7 => Verb::Meeting,
                 8 => Verb::Slide,
+                9 => Verb::Register,
+                10 => Verb::Participants,
                 value => return Err(Error::unknown("verb", value)),
             },
             path: r.names("path", MAX_PATH)?,
@@ -296,8 +302,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn openings_round_trip(names in vec("[a-z0-9-]{1,63}", 0..=MAX_PATH), verb in 0usize..8) {
-            let verb = [Verb::Publish, Verb::State, Verb::KeyFrame, Verb::RateHint, Verb::Trace, Verb::Move, Verb::Meeting, Verb::Slide][verb];
+        fn openings_round_trip(names in vec("[a-z0-9-]{1,63}", 0..=MAX_PATH), verb in 0usize..10) {
+            let verb = [Verb::Publish, Verb::State, Verb::KeyFrame, Verb::RateHint, Verb::Trace, Verb::Move, Verb::Meeting, Verb::Slide, Verb::Register, Verb::Participants][verb];
             let open = open(names.iter().map(|n| NodeId::new(n).unwrap()).collect(), verb);
             let mut out = BytesMut::new();
             open.encode(&mut out);

@@ -166,6 +166,7 @@ impl Client {
     ) -> Result<Claim, ClaimError> {
         let claim = |mut session: Session| {
             let request = ClaimRequest {
+                proposal: None,
                 session: session.id,
                 connection: session.connection,
                 edge: edge.into(),

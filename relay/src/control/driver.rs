@@ -293,6 +293,7 @@ fn apply(
         // The session has used these.
         to_node::Message::Welcome(_)
         | to_node::Message::Store(_)
+        | to_node::Message::Snapshot(_)
         | to_node::Message::Table(_)
         | to_node::Message::Directory(_)
         | to_node::Message::DirectoryPart(_)

@@ -155,6 +155,13 @@ impl Nodes for Service {
         Err(Status::unimplemented("verify_token"))
     }
 
+    async fn record_actions(
+        &self,
+        _: Request<longspan_proto::control::RoomActions>,
+    ) -> Reply<longspan_proto::control::Done> {
+        Err(Status::unimplemented("record_actions"))
+    }
+
     async fn ping(&self, _: Request<PingRequest>) -> Reply<PingReply> {
         Ok(Response::new(PingReply::default()))
     }

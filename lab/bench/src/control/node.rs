@@ -116,6 +116,7 @@ impl Node {
             (connection.client.clone(), connection.welcome.clone())
         };
         let request = ClaimRequest {
+            proposal: None,
             session: welcome.session,
             connection: welcome.connection,
             edge: self.info.id.clone(),

@@ -240,6 +240,7 @@ impl DeliveryMut<'_> {
                 .collect(),
             media_ticket: terms.media.ticket(),
             messages_ticket: terms.messages.ticket(),
+            is_partial: false,
         };
         state.digest = with_group(
             directory::hash_of(&state),

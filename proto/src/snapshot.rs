@@ -1,0 +1,21 @@
+//! The keys of a relay's snapshot (docs/decisions/autonomy.md).
+
+use crate::ids::{RoomName, Tenant};
+
+/// What the keys of [`tenant_key`] and [`room_key`] begin with.
+pub const ROOMS: &str = "rooms/";
+/// Followed by a stream key's ID. The value is a [`KnownStreamKey`](crate::control::KnownStreamKey).
+pub const STREAM_KEYS: &str = "stream-keys/";
+/// Followed by `TENANT` or `TENANT/ROOM`. The value says in JSON how rooms are recorded.
+pub const RECORDING: &str = "recording/";
+
+/// The value is the [`RoomState`](crate::control::RoomState) of the tenant's rooms that have no entry.
+pub fn tenant_key(tenant: &Tenant) -> String {
+    format!("{ROOMS}{tenant}")
+}
+
+/// The value is the room's [`RoomState`](crate::control::RoomState), without revision, streams and edges. An empty value
+/// means that the room has settings which only other countries hold.
+pub fn room_key(room: &RoomName) -> String {
+    format!("{ROOMS}{room}")
+}
