@@ -82,6 +82,7 @@ mod tests {
             id: id.into(),
             tenant: tenant.into(),
             material: Some(Material::Secret(format!("secret of {id}"))),
+            server_api: false,
         };
         let keys = [key("n", "north"), key("s", "south"), key("any", "")];
         let signed = |id: &str, claims: Value| {

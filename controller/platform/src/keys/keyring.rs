@@ -33,6 +33,7 @@ impl Stored {
                 id: id.to_owned(),
                 tenant: String::new(),
                 material: Some(user_key::Material::Secret(secret)),
+                server_api: false,
             })
         });
         Ok(Keys {
@@ -50,6 +51,7 @@ impl Stored {
             id: id.to_owned(),
             tenant: tenant.to_string(),
             material: Some(material),
+            server_api: stored_key.server_api,
         };
         let public = |it: &PublicKey| key(&it.kid, user_key::Material::Jwk(it.jwk.to_string()));
         match &stored_key.material {

@@ -122,6 +122,7 @@ impl School {
                 id: SOUTH.into(),
                 tenant: SOUTH.into(),
                 material: Some(Material::Secret(SECRET.into())),
+                server_api: false,
             }],
             ..Keyring::default()
         }));

@@ -48,7 +48,7 @@ fn keys(safeguards: &mut Safeguards, ids: &str) -> String {
     let key = |id: char| UserKey {
         id: id.into(),
         tenant: "school".into(),
-        material: None,
+        ..UserKey::default()
     };
     let mut keyring = Keyring {
         keys: ids.chars().map(key).collect(),
