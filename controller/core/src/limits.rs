@@ -62,6 +62,8 @@ pub struct Limits {
     /// How much of etcd's history is kept at least; at most it is twice that. Without compaction etcd keeps
     /// all of it until its disk quota is used up. Readers and watchers lag by seconds only.
     pub store_history: Duration,
+    /// For how long nodes without a controller start classes from their snapshots; zero: they do not.
+    pub snapshot_max_age: Duration,
 }
 
 impl Limits {
@@ -115,6 +117,7 @@ impl Default for Limits {
             large_backbone: 256,
             store_timeout: Duration::from_secs(3),
             store_history: Duration::from_secs(300),
+            snapshot_max_age: Duration::from_secs(24 * 3_600),
         }
     }
 }

@@ -126,6 +126,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
             .map_err(|why| format!("join.held: {why}"))?,
         streams: list("join.streams", join.streams, MAX_STREAMS, held_stream)?,
         carries: join.carries,
+        snapshot: join.snapshot,
         store: join.store,
         disk: join.disk,
         groups: list("join.groups", join.groups, MAX_GROUPS, held_group)?,
@@ -446,6 +447,7 @@ pub fn claim(claim: control::ClaimRequest) -> Parsed<Claim> {
         room: room("claim", &claim.tenant, &claim.room)?,
         stream: name("stream", &claim.stream)?,
         identity: claim.identity,
+        proposal: claim.proposal,
     })
 }
 

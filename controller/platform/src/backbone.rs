@@ -6,7 +6,7 @@ use futures_util::future::{BoxFuture, FutureExt, join_all};
 use longspan_api::{Applied, UnreachedEdge};
 use longspan_core::state::{Keys, State};
 use longspan_proto::{
-    control::{answer::Reply, query},
+    control::{SnapshotEntry, answer::Reply, query},
     ids::NodeId,
 };
 use longspan_store::{self as store, Revision};
@@ -40,6 +40,8 @@ pub enum Request {
     Query(NodeId, Box<query::Request>, Replier),
     /// The keys of users' tokens, for edges.
     UserKeys(Keys),
+    /// All entries of relays' snapshots that have this prefix.
+    SnapshotEntries(&'static str, Vec<SnapshotEntry>),
 }
 
 /// See the [module](self).
@@ -74,6 +76,11 @@ impl Backbone {
         if self.watched.borrow().is_some() {
             (self.send)(request).await;
         }
+    }
+
+    /// Replaces the entries with this prefix in relays' snapshots. Their keys include it.
+    pub async fn set_snapshot_entries(&self, prefix: &'static str, entries: Vec<SnapshotEntry>) {
+        self.send(Request::SnapshotEntries(prefix, entries)).await;
     }
 
     /// Reads the leader's state.

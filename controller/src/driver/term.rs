@@ -462,6 +462,9 @@ impl Term<'_> {
                 self.query(&node, *request, reply)
             }
             Message::Platform(Request::UserKeys(keys)) => self.input(Input::UserKeys(keys)),
+            Message::Platform(Request::SnapshotEntries(prefix, entries)) => {
+                self.input(Input::SnapshotEntries(prefix, entries));
+            }
             Message::Platform(Request::InspectRoutes(read)) if query::is_computing(&self.state) => {
                 self.views.push(read)
             }

@@ -286,6 +286,7 @@ fn new_node(id: &str, role: Role) -> Join {
         held: None,
         streams: Vec::new(),
         carries: false,
+        snapshot: 0,
         store: None,
         disk: 0,
         groups: Vec::new(),
@@ -353,6 +354,7 @@ async fn store_without_writes_is_retried_with_backoff() {
     for name in ["a", "b", "c", "d", "e"] {
         let stream: Stream = name.parse().unwrap();
         let claim = Claim {
+            proposal: None,
             session: SESSION,
             conn: None,
             edge: "hk-edge".parse().unwrap(),

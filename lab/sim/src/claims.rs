@@ -31,6 +31,7 @@ impl World {
             return;
         }
         let claim = state::Claim {
+            proposal: None,
             session: self.nodes[node].control.lease,
             conn: Some(self.nodes[node].control.conn),
             edge: self.layout.name(node).clone(),

@@ -213,7 +213,7 @@ impl State {
                 snapshot,
             } => self.leading(election, era, last_audit, snapshot),
             Input::ElectionRenewed(at) => self.delivery_mut().election_renewed(at),
-            Input::Time => {}
+            Input::Time | Input::SnapshotEntries(..) => {}
             Input::StoreLost(why) => self.store_mut().lost(why),
             Input::EraRaised(era) => self.era_raised(era),
             Input::StoreChanged(batch) => self.store_changed(batch),

@@ -44,6 +44,7 @@ pub fn join(scope: &TenantScope, join: Join) -> Join {
         held: None,
         streams: Vec::new(),
         carries: false,
+        snapshot: 0,
         store: None,
         disk: 0,
         groups: Vec::new(),

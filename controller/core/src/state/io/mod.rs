@@ -13,7 +13,7 @@ pub use longspan_api::{
     RoomPolicy, RoomTrace,
 };
 use longspan_proto::{
-    control::ToNode,
+    control::{Proposal, SnapshotEntry, ToNode},
     directory,
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
@@ -60,6 +60,8 @@ pub enum Input {
     Computed(Box<super::Computation>),
     /// The keys of users' tokens.
     UserKeys(super::Keys),
+    /// All entries of relays' snapshots that have this prefix, which is one of the platform's.
+    SnapshotEntries(&'static str, Vec<SnapshotEntry>),
     /// A node opened its session.
     Joined {
         /// The session's connection.
@@ -159,7 +161,7 @@ pub enum StoreReply {
 }
 
 /// A publisher's request for a stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Claim {
     /// The session (lease) of the edge.
     pub session: LeaseId,
@@ -173,6 +175,8 @@ pub struct Claim {
     pub stream: Stream,
     /// The publisher's identity.
     pub identity: String,
+    /// The generation that the edge has chosen; none: the controller chooses.
+    pub proposal: Option<Proposal>,
 }
 
 /// A stream was granted to a publisher.

@@ -34,6 +34,8 @@ pub struct Join {
     pub streams: Vec<HeldStream>,
     /// It carries tracks now.
     pub carries: bool,
+    /// The digest of the snapshot that it holds; 0: none.
+    pub snapshot: u64,
     /// What it was last told of the store.
     pub store: Option<longspan_proto::control::StoreState>,
     /// The id of its room log file; 0: it keeps no logs.

@@ -1,12 +1,15 @@
 //! Which node or controller lacks a feature.
 
 use longspan_proto::{
-    features::{Feature, RESIDENCY, SCHEDULING},
+    features::{AUTONOMY, Feature, RESIDENCY, SCHEDULING},
     ids::NodeId,
 };
 
 use super::Nodes;
 use crate::state::{RequestError, context::Context};
+
+/// An older node that is down or cut off keeps autonomy off for this long, in ms.
+const AWAITED_MS: u64 = 24 * 3_600_000;
 
 impl Nodes {
     /// A controller that would ignore this feature if it became the leader.
@@ -40,6 +43,25 @@ impl Nodes {
         let nodes = self.by_id.iter().map(|(id, node)| (id, node.info.features));
         let mut all = controllers.chain(nodes);
         all.find_map(|(id, features)| (!SCHEDULING.is_in(features)).then_some(id))
+    }
+
+    /// Names a node or controller that cannot start classes without a controller. Nodes without a lease count too,
+    /// because a new leader may not have seen them yet.
+    pub fn lacks_autonomy(&self, cx: &Context) -> Option<NodeId> {
+        let absent = self.membership.known().filter(|(id, known)| {
+            !AUTONOMY.is_in(known.info.features)
+                && known
+                    .down_ms
+                    .is_none_or(|down_ms| cx.now.unix_ms < down_ms + AWAITED_MS)
+                && !self.knows(id)
+                && !self.membership.is_revoked(id)
+        });
+        let present = self.by_id.values().map(|node| &node.info);
+        let mut nodes = present.chain(absent.map(|(_, known)| &known.info));
+        let older = nodes.find(|node| !AUTONOMY.is_in(node.features));
+        older
+            .map(|node| node.id.clone())
+            .or_else(|| self.controller_without(cx, AUTONOMY))
     }
 
     /// Refuses `what` while a node or controller would ignore it.

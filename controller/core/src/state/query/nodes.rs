@@ -376,3 +376,8 @@ pub fn no_node(state: &State, id: &str) -> RequestError {
 pub fn is_connected(state: &State, node: &NodeId) -> bool {
     state.nodes.is_connected(node)
 }
+
+/// Names a node or controller that cannot start classes without a controller.
+pub fn lacks_autonomy(state: &State) -> Option<NodeId> {
+    state.nodes.lacks_autonomy(&state.cx)
+}

@@ -129,6 +129,7 @@ pub fn join(id: &str, boot: u64, session: LeaseId) -> Join {
         held: None,
         streams: Vec::new(),
         carries: false,
+        snapshot: 0,
         store: None,
         disk: 0,
         groups: Vec::new(),
@@ -343,6 +344,7 @@ impl World {
         let id = self.next_id();
         let known = self.controllers[index].state.nodes.get(&node(edge));
         let claim = Claim {
+            proposal: None,
             session: known.map_or(0, |n| n.lease),
             conn: known.and_then(|n| n.conn),
             edge: node(edge),
