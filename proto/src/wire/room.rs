@@ -455,6 +455,7 @@ mod tests {
                 identity: "m".into(),
                 ..Default::default()
             }],
+            ..Default::default()
         });
         let rest = b"\x12\x01e\x18\x01\x22\x05\x18\x02\x22\x01m";
         let want = [&b"\x1e\x0a\x10"[..], &session, rest].concat();

@@ -23,6 +23,7 @@ impl Journal {
             attendees: self.attendees.values().cloned().collect(),
             sessions: self.sessions.values().cloned().collect(),
             erased_ms: self.erased_ms,
+            waiting: Vec::new(),
         };
         out.put_u8(VERSION);
         out.prefixed(&journal.encode_to_vec());

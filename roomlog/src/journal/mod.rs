@@ -115,7 +115,7 @@ impl Journal {
                 self.cursors.retain(|_, seq| *seq > self.settled);
             }
             // The state machine removes the journal.
-            Change::Expire(_) | Change::Evict(_) => {}
+            Change::Expire(_) | Change::Evict(_) | Change::Merge(_) => {}
         }
         None
     }
@@ -383,6 +383,7 @@ impl Journal {
             changed_ms: self.changed_ms,
             is_empty: self.is_empty(),
             class_seq: 0,
+            backlog: None,
         }
     }
 

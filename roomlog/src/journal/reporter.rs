@@ -102,6 +102,7 @@ impl Reporter {
             edge: self.edge.to_string(),
             first: self.held + 1,
             events: fitting.cloned().collect(),
+            ..EventReport::default()
         })
     }
 

@@ -236,7 +236,11 @@ impl World {
             let (webhook, reason) = (String::new(), "empty".into());
             self.group
                 .change(Change::Delivered(WebhookCursor { webhook, seq }));
-            self.group.change(Change::End(RoomEnd { last_seq, reason }));
+            self.group.change(Change::End(RoomEnd {
+                last_seq,
+                reason,
+                at_ms: 0,
+            }));
         }
     }
 
@@ -399,7 +403,11 @@ fn events_name_their_class() {
         assert_eq!(journal.class_seq(), last_seq - 2);
         starts.extend([journal.events[journal.events.len() - 3].class_ms; 4]);
         let reason = "empty".into();
-        group.change(Change::End(RoomEnd { last_seq, reason }));
+        group.change(Change::End(RoomEnd {
+            last_seq,
+            reason,
+            at_ms: 0,
+        }));
         assert_eq!(group.journal().class_seq(), last_seq + 1);
     }
     assert!(0 < starts[0] && starts[0] < starts[4]);

@@ -80,6 +80,8 @@ impl Group {
             ..RoomEvent::default()
         };
         let report = EventReport {
+            delay_ms: None,
+            closed_ms: 0,
             session: vec![1; 16].into(),
             edge: "edge".into(),
             first: 1,

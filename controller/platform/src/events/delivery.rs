@@ -120,6 +120,7 @@ impl RoomLogs {
             let end = RoomEnd {
                 last_seq: status.last_seq,
                 reason: reason.into(),
+                at_ms: 0,
             };
             self.change_journal(group, &room, Change::End(end)).await?;
         }

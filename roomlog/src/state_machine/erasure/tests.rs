@@ -97,6 +97,8 @@ impl Group {
         let steps = [("", false), (identity, false), (identity, true), ("", true)];
         let events = steps.into_iter().filter(|(_, ends)| leaves || !ends);
         let report = EventReport {
+            delay_ms: None,
+            closed_ms: 0,
             events: events.map(event).collect(),
             session: self.session().0.to_vec().into(),
             edge: "edge".into(),

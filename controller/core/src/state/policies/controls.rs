@@ -6,7 +6,7 @@ pub mod resource;
 use longspan_api::Quotas;
 use longspan_proto::{
     control,
-    ids::{RoomName, Tenant},
+    ids::{Region, RoomName, Tenant},
 };
 use longspan_topology::policy::Mode;
 
@@ -90,6 +90,13 @@ impl Policies {
     /// How a room was created or ended; none if it was neither.
     pub fn control(&self, name: &RoomName) -> Option<&resource::Control> {
         self.controls.get(name)
+    }
+
+    /// A room's home region: its own while it is created, or else its tenant's.
+    pub fn home_of(&self, name: &RoomName) -> Option<&Region> {
+        let created = self.control(name).filter(|control| control.is_created());
+        let own = created.and_then(|control| control.home.as_ref());
+        own.or_else(|| self.tenants.get(&name.tenant)?.home.as_ref())
     }
 
     /// Whether a room's mode is `broadcast`, by its own policy or its tenant's.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use longspan_api::{self as api, RoomSettings, StreamPath, TenantUsage};
 use longspan_proto::{
     control,
-    ids::{NodeId, RoomName, Stream, Tenant},
+    ids::{NodeId, Region, RoomName, Stream, Tenant},
 };
 
 use super::{groups::view_group, policies::stream_class};
@@ -243,6 +243,11 @@ pub fn counted_rooms(state: &State) -> Vec<CountedRoom> {
         })
     });
     counted.collect()
+}
+
+/// A room's home region: its own, or its tenant's.
+pub fn home_of(state: &State, name: &RoomName) -> Option<Region> {
+    state.policies.home_of(name).cloned()
 }
 
 /// What edges enforce in a room.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{Permissions, Quotas};
-use longspan_proto::ids::{self, RoomName, Stream};
+use longspan_proto::ids::{self, Region, RoomName, Stream};
 use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,9 @@ pub struct Tenant {
     /// Its rooms are created without the messages and state of earlier classes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub start_empty: bool,
+    /// The home region of its rooms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<Region>,
 }
 
 impl Resource for Tenant {
@@ -69,6 +72,9 @@ pub struct Control {
     /// When its video is transcoded; none: on demand.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transcoding: Option<longspan_api::Transcoding>,
+    /// Its home region; none: its tenant's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub home: Option<Region>,
     /// Streams that were stopped.
     pub stopped: BTreeMap<Stream, Stop>,
     /// The ID of the recording in progress, which users are told of.
