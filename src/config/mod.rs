@@ -252,6 +252,8 @@ pub struct ControllerNode {
     pub retention_hold_hours: Option<f64>,
     /// The number of nodes from which edges get subsets.
     pub large_backbone: Option<f64>,
+    /// How long nodes start classes without a controller.
+    pub snapshot_max_age: Option<String>,
 }
 
 /// `[store]`

@@ -46,6 +46,7 @@ pub fn check_values(document: &Document) -> Outcome {
             log::parse(&config.log.level)?;
             controller::capacities(&config.links)?;
             controller::shared(&config)?;
+            controller::snapshot_max_age(&config)?;
             config.tls.as_ref().map(controller::lifetime).transpose()?;
         }
     }

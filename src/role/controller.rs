@@ -74,6 +74,7 @@ pub async fn bind(config: config::Controller, shutdown: CancellationToken) -> Ou
 /// Converts the configuration, and reads the files that it names.
 pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
     let shared = shared(&config)?;
+    let snapshot_max_age = snapshot_max_age(&config)?;
     let (store, clear_leases) = match config.store {
         Store::Embedded { path, clear_leases } => (StoreConfig::Embedded { path }, clear_leases),
         Store::Etcd(etcd) => {
@@ -112,6 +113,7 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
         limits: Limits {
             capacities,
             large_backbone: large_backbone(config.controller.large_backbone)?,
+            snapshot_max_age,
             ..Limits::default()
         },
     })
@@ -120,6 +122,20 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
 fn large_backbone(nodes: Option<f64>) -> Outcome<usize> {
     let nodes = nodes.unwrap_or(Limits::default().large_backbone as f64);
     Ok(super::range::check_count("controller.large_backbone", nodes, &(0.0..=1e6))? as usize)
+}
+
+pub fn snapshot_max_age(config: &config::Controller) -> Outcome<Duration> {
+    let age = match config.controller.snapshot_max_age.as_deref() {
+        None => Ok(Limits::default().snapshot_max_age),
+        Some("0" | "0s") => Ok(Duration::ZERO),
+        Some(text) => longspan_command::output::duration(text).and_then(|age| {
+            let is_valid = (1..=365 * 86_400).contains(&age.as_secs());
+            is_valid
+                .then_some(age)
+                .ok_or_else(|| format!("{text} is neither 0s nor between 1s and 365d"))
+        }),
+    };
+    age.map_err(|why| Failure::usage(format!("controller.snapshot_max_age: {why}")))
 }
 
 /// The keys that the controllers share, as far as this one sets them.

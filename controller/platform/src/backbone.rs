@@ -173,8 +173,8 @@ impl Backbone {
         (replies, applied)
     }
 
-    /// Sends a user's request to all these edges, and returns what [`query_edges`](Self::query_edges) does.
-    pub(crate) async fn broadcast(
+    /// Sends a user's request to all these nodes. Returns their replies, and the nodes that sent none.
+    pub async fn broadcast(
         &self,
         edges: Vec<NodeId>,
         request: query::Request,

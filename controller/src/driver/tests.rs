@@ -191,6 +191,7 @@ async fn leads_without_losing_the_election(store: Arc<dyn Store>) {
         moved: None,
         moving: None,
         last_move: None,
+        countries: Vec::new(),
     });
     let put = |n: usize| Write::Put {
         key: Key::Room(RoomName {

@@ -34,6 +34,7 @@ mod room_events;
 mod rooms;
 mod routes;
 pub mod secure;
+mod snapshots;
 mod stream_keys;
 mod tariffs;
 mod tenants;
@@ -407,6 +408,11 @@ fn api() -> (Router<App>, openapi::OpenApi) {
 pub fn router(app: App) -> Router {
     let (api, document) = api();
     let document = Arc::new(document);
+    let confirmations = snapshots::Confirmations::new(app.handle.backbone.clone());
+    let api = api.route_layer(middleware::from_fn_with_state(
+        confirmations,
+        snapshots::confirm,
+    ));
     api.route_layer(middleware::from_fn_with_state(
         app.clone(),
         auth::authenticate,

@@ -28,6 +28,9 @@ pub struct Node {
     pub rooms: BTreeMap<String, control::RoomState>,
     /// The placement groups that it was last sent, by id.
     pub groups: BTreeMap<u64, control::PlacementGroup>,
+    /// The keys of all snapshot entries that it was sent.
+    pub snapshot: Vec<String>,
+    pub is_asked_to_confirm: bool,
 }
 
 pub fn info(id: &str, role: control::Role, boot: u64) -> control::Node {
@@ -114,6 +117,8 @@ impl Node {
             traced: Vec::new(),
             rooms: BTreeMap::new(),
             groups: BTreeMap::new(),
+            snapshot: Vec::new(),
+            is_asked_to_confirm: false,
         };
         node.until(|node| node.session != 0).await?;
         Ok(node)
@@ -224,6 +229,13 @@ impl Node {
                 self.try_send(FromNodeMessage::Answer(control::Answer { id, reply }))
                     .await;
             }
+            ToNodeMessage::Query(control::Query {
+                request: Some(control::query::Request::Confirm(_)),
+                ..
+            }) => self.is_asked_to_confirm = true,
+            ToNodeMessage::Snapshot(snapshot) => self
+                .snapshot
+                .extend(snapshot.entries.into_iter().map(|entry| entry.key)),
             ToNodeMessage::Moves(_)
             | ToNodeMessage::Policies(_)
             | ToNodeMessage::Tenancy(_)

@@ -12,7 +12,7 @@
 //!
 //! * Every commit compares the election resource, so a controller that was deposed without noticing it
 //!   writes nothing.
-//! * A generation exists once its resource is committed. No node is sent it earlier.
+//! * No node is sent a generation before it is committed, unless its edge has proposed one while the store is lost.
 //! * What nodes report (themselves, edges in rooms) is kept in memory and written when the store can be
 //!   reached, so it survives a lost store. Streams that are published survive too: each is written again
 //!   under its generation unless a later one was granted.
@@ -213,19 +213,21 @@ impl State {
                 snapshot,
             } => self.leading(election, era, last_audit, snapshot),
             Input::ElectionRenewed(at) => self.delivery_mut().election_renewed(at),
-            Input::Time | Input::SnapshotEntries(..) => {}
+            Input::Time => {}
             Input::StoreLost(why) => self.store_mut().lost(why),
             Input::EraRaised(era) => self.era_raised(era),
             Input::StoreChanged(batch) => self.store_changed(batch),
             Input::StoreReplied(id, result) => self.store_replied(id, result),
             Input::Joined { conn, fresh, join } => self.join(conn, *join, fresh),
             Input::UserKeys(keys) => self.delivery_mut().set_user_keys(keys),
+            Input::SnapshotEntries(prefix, entries) => {
+                self.delivery
+                    .snapshots
+                    .set_entries(&self.cx, prefix, entries);
+            }
             Input::Disconnected(conn) => self.disconnected(conn),
             Input::Received(conn, message) => self.received(conn, message),
-            Input::Claim(id, claim) => {
-                let unleased = self.claims_mut().claim(id, claim);
-                self.create_leases(unleased);
-            }
+            Input::Claim(id, claim) => self.claim(id, claim),
             Input::Release {
                 session,
                 room,

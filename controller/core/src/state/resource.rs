@@ -148,6 +148,9 @@ pub struct Room {
     /// How the last move ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_move: Option<LastMove>,
+    /// The countries in which it has been served. Their relays' snapshots have it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub countries: Vec<String>,
 }
 
 /// Identifies a move of a room's log; higher than that of every earlier move of the room.
@@ -286,7 +289,7 @@ pub struct Edge {
 }
 
 /// `generations/…`: the last generation of a stream that was granted.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Issued {
     /// The generation.
     #[serde(with = "generation")]

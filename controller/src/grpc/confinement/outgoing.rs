@@ -6,7 +6,7 @@ use bytes::Bytes;
 use longspan_proto::{
     control::{
         Confirm, Directory, DirectoryChange, Keyring, Loads, Node, Query, RecordsQuery, Revoked,
-        RoomControl, RoomState, RoomUsage, StreamState, Table, ToNode, Usage, UsageQuery,
+        RoomControl, RoomState, RoomUsage, Snapshot, StreamState, Table, ToNode, Usage, UsageQuery,
         query::Request, to_node::Message, user_key::Material,
     },
     directory,
@@ -41,6 +41,9 @@ impl Outgoing {
             Message::Welcome(it) => Message::Welcome(it),
             Message::Pace(it) => Message::Pace(it),
             Message::Store(it) => Message::Store(it),
+            Message::Snapshot(snapshot) => {
+                Message::Snapshot(only!(Snapshot { revision, max_age_ms, is_whole } of snapshot))
+            }
             Message::Directory(it) => {
                 self.visible.clear();
                 Message::Directory(self.directory(it))

@@ -1,8 +1,8 @@
 use longspan_proto::control::{
     self, Answer, Confirm, Directory, DirectoryChange, HeldStream, Jobs, Keyring, Loads, Node,
-    ParticipantsQuery, Query, RecordsQuery, Revoked, RoomState, RoomTicket, RoomUsage, TenantEdge,
-    ToNode, Usage, UsageBacklog, UsageBatch, UsageQuery, UsageRow, UserKey, UserKeys,
-    answer::Reply, query::Request, to_node::Message, user_key::Material,
+    ParticipantsQuery, Query, RecordsQuery, Revoked, RoomState, RoomTicket, RoomUsage,
+    SnapshotEntry, TenantEdge, ToNode, Usage, UsageBacklog, UsageBatch, UsageQuery, UsageRow,
+    UserKey, UserKeys, answer::Reply, query::Request, to_node::Message, user_key::Material,
 };
 use longspan_proto::directory::{Entry, Snapshot, encode_change};
 use longspan_tls::TenantScope;
@@ -65,6 +65,11 @@ fn it_is_sent_no_secret_and_nothing_of_another_tenant() {
             ],
             superseded: ["south-key".to_owned()]
         })),
+        Message::Snapshot(control::Snapshot {
+            max_age_ms: 7,
+            entries: vec![with!(SnapshotEntry { key: "south" })],
+            ..Default::default()
+        }),
         Message::UserKeys(with!(UserKeys { file: "secret" })),
         Message::Room(with!(RoomState {
             tenant: "north",
@@ -93,7 +98,14 @@ fn it_is_sent_no_secret_and_nothing_of_another_tenant() {
     for hidden in ["secret", "south", "Jobs"] {
         assert!(!sent.contains(hidden), "{hidden} is in {sent}");
     }
-    for needed in ["relay", "own-edge", "stolen", "own-key", "own-room"] {
+    for needed in [
+        "relay",
+        "own-edge",
+        "stolen",
+        "own-key",
+        "own-room",
+        "max_age_ms: 7",
+    ] {
         assert!(sent.contains(needed), "{needed} is not in {sent}");
     }
 }

@@ -1,10 +1,11 @@
 //! Claims of streams: each stream has one publisher, under a generation that nobody had before.
 //!
-//! A claim reads the last generation that was granted and commits the next one on condition that no other
+//! A claim reads the last generation that was granted and commits a higher one on condition that no other
 //! was granted in between. Claims of one stream are processed one after another, those of different streams
 //! concurrently.
 
 mod generations;
+mod proposals;
 mod restore;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -50,9 +51,17 @@ enum Step {
     /// The edge's lease is not in the store yet.
     Lease,
     Reading,
-    Committing(resource::Stream, Vec<Write>),
+    Committing(Grant, Vec<Write>),
     /// The stream's resource is being restored.
     Occupied,
+}
+
+/// What a claim gets.
+#[derive(Debug)]
+pub(crate) struct Grant {
+    pub resource: resource::Stream,
+    /// The same claim has got it before.
+    pub is_repeated: bool,
 }
 
 /// An edge whose lease has to be created before its claim can continue.
@@ -61,7 +70,7 @@ pub(crate) struct Unleased(pub NodeId);
 /// What the store's reply means for a stream's first claim.
 pub(crate) enum Progress {
     /// Its generation is committed, by these writes.
-    Committed(Box<(Claim, resource::Stream)>, Vec<Write>, Revision),
+    Committed(Box<(Claim, Grant)>, Vec<Write>, Revision),
     /// It starts again.
     Conflict,
     /// It starts again, because this edge's lease has ended.
@@ -136,6 +145,14 @@ impl ClaimsMut<'_> {
     }
 
     fn check_claim(&self, claim: &Claim) -> Result<(), ClaimError> {
+        self.check_rules(claim)?;
+        match self.store.refuses("no stream can be claimed now") {
+            Some(why) => Err(ClaimError::Unavailable(why)),
+            None => Ok(()),
+        }
+    }
+
+    fn check_rules(&self, claim: &Claim) -> Result<(), ClaimError> {
         if claim.stream.is_reserved() {
             return Err(ClaimError::Reserved(claim.stream.clone()));
         }
@@ -163,30 +180,23 @@ impl ClaimsMut<'_> {
             }
             None => {}
             Some(room) => match room.streams.get(&claim.stream) {
-                Some(published) if published.resource.identity != claim.identity => {
-                    return Err(ClaimError::Held {
-                        room: claim.room.clone(),
-                        stream: claim.stream.clone(),
-                        origin: published.resource.origin.clone(),
-                    });
-                }
+                Some(published) => self.check_takeover(claim, &published.resource)?,
                 None if room.streams.len() >= self.cx.limits.streams_per_room => {
                     return Err(ClaimError::Limit {
                         what: "streams per room",
                         limit: self.cx.limits.streams_per_room,
                     });
                 }
-                _ => {}
+                None => {}
             },
         }
         self.check_publishing_edge(&claim.room, &claim.edge)?;
         self.store
             .check_tenant_is_known(self.policies.tenants(), &claim.room)?;
-        self.check_publishers(&claim.room, &claim.stream)?;
-        match self.store.refuses("no stream can be claimed now") {
-            Some(why) => Err(ClaimError::Unavailable(why)),
-            None => Ok(()),
+        if !self.is_decided(claim) {
+            self.check_publishers(&claim.room, &claim.stream)?;
         }
+        Ok(())
     }
 
     /// Starts to process the first claim in a stream's queue.
@@ -250,8 +260,8 @@ impl ClaimsMut<'_> {
         for name in names {
             let queue = self.claims.queues.get(&name);
             let (room, stream) = name;
-            if let Some(Step::Committing(resource, _)) = queue.map(|queue| &queue.step) {
-                let generation = resource.generation;
+            if let Some(Step::Committing(grant, _)) = queue.map(|queue| &queue.step) {
+                let generation = grant.resource.generation;
                 self.claims
                     .mark_uncertain(room.clone(), stream.clone(), generation);
             }
@@ -275,19 +285,19 @@ impl ClaimsMut<'_> {
             (Step::Reading, Ok(StoreReply::Entry(entry))) => {
                 Progress::Failed(self.commit_claim(&claim, entry.as_ref()).err()?)
             }
-            (Step::Committing(resource, writes), Ok(StoreReply::Committed(revision))) => {
+            (Step::Committing(grant, writes), Ok(StoreReply::Committed(revision))) => {
                 self.claims.clear_uncertain(&claim.room, &claim.stream);
-                Progress::Committed(Box::new((claim, resource)), writes, revision)
+                Progress::Committed(Box::new((claim, grant)), writes, revision)
             }
             (Step::Committing(..), Err(Error::Conflict)) if may_repeat => Progress::Conflict,
             (Step::Committing(..), Err(Error::LeaseNotFound(_))) if may_repeat => {
                 Progress::LeaseLost(claim.edge)
             }
-            (Step::Committing(resource, _), Err(error)) => {
+            (Step::Committing(grant, _), Err(error)) => {
                 if matches!(error, Error::Unavailable(_)) {
                     let (room, stream) = name.clone();
                     self.claims
-                        .mark_uncertain(room, stream, resource.generation);
+                        .mark_uncertain(room, stream, grant.resource.generation);
                 }
                 Progress::Failed(unavailable(&error))
             }

@@ -1,8 +1,12 @@
 //! Restores the resources of published streams, and deletes those of ended ones.
 
-use longspan_proto::ids::{NodeId, RoomName, Stream};
+use longspan_proto::{
+    control::Proposal,
+    ids::{NodeId, RoomName, Stream},
+};
 use longspan_store::{Compare, Entry, Txn, Write};
 
+use super::generations::last_issued;
 use crate::state::{
     ClaimsMut, StoreCall, calls::Purpose, key::Key, resource, rooms::PublishedStream,
 };
@@ -55,16 +59,26 @@ impl ClaimsMut<'_> {
     fn restoration(&self, name: &RoomName, stream: &Stream, last: Option<&Entry>) -> Option<Txn> {
         let PublishedStream { resource, session } = self.rooms.get(name)?.streams.get(stream)?;
         let (generation, hls_base) = (resource.generation, resource.hls_base);
-        let issued = longspan_store::encode(&resource::Issued {
-            generation,
-            hls_base,
-        });
+        let issued = longspan_store::encode(&resource.issued());
         let is_last = last.is_some_and(|last| *last.value == *issued);
         let key = Key::Generation(name.clone(), stream.clone()).to_string();
-        let (unchanged, last) = self.last_issued(key.clone(), last, None).ok()?;
-        // The claim is among the changes that the store has lost.
-        let is_lost = generation.era() < self.store.era().max(self.store.wanted_era())
-            && last.is_none_or(|last| last.generation < generation);
+        let (unchanged, last) = last_issued(key.clone(), last).ok()?;
+        let exceeds =
+            |last: Option<resource::Issued>| last.is_none_or(|last| last.generation < generation);
+        let proposal = Proposal {
+            generation: generation.0,
+            hls_base,
+            ..Proposal::default()
+        };
+        // The claim was granted in memory, or is among the changes that the store has lost.
+        let is_lost = match self.nodes.has_autonomy(&resource.origin) && self.is_possible(&proposal)
+        {
+            true => exceeds(last),
+            false => {
+                generation.era() < self.store.era().max(self.store.wanted_era())
+                    && exceeds(last.or_else(|| self.generation_floor()))
+            }
+        };
         let mut writes = Vec::from_iter(is_lost.then_some(Write::Put {
             key,
             value: issued,

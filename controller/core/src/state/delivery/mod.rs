@@ -1,4 +1,4 @@
-//! What each node is sent, and when: the directory, route tables, rooms, tickets, keys, groups and policies.
+//! What each node is sent, and when: the directory, route tables, rooms, tickets, keys, groups, policies and snapshots.
 //!
 //! It reads what the other parts have decided, and no other part reads it.
 
@@ -6,6 +6,7 @@ pub(super) mod computation;
 mod directory;
 mod groups;
 mod rooms;
+mod snapshots;
 mod subsets;
 pub(super) mod table_state;
 pub(super) mod tables;
@@ -28,8 +29,8 @@ use longspan_routing::Router;
 use longspan_topology::routes::Routes;
 
 use self::{
-    directory::Directories, rooms::UpdatePacing, subsets::Subset, table_state::TableState,
-    tickets::GivenTickets, user_keys::Keys,
+    directory::Directories, rooms::UpdatePacing, snapshots::Snapshots, subsets::Subset,
+    table_state::TableState, tickets::GivenTickets, user_keys::Keys,
 };
 use super::{
     Conn, DeliveryMut, HeldRoom,
@@ -71,6 +72,8 @@ pub(crate) struct Delivery {
     user_keys: Option<Keys>,
     /// Keys that were read while it was unknown whether the store is whole.
     unchecked_keys: Option<Keys>,
+
+    pub snapshots: Snapshots,
 }
 
 /// What a node was sent on its present connection.
@@ -105,13 +108,20 @@ impl Delivery {
 
     pub fn remove_recipient(&mut self, id: &NodeId) {
         self.recipients.remove(id);
+        self.snapshots.forget(id);
     }
 
-    /// When the directory, rooms or route tables are to be sent next.
+    /// When the directory, rooms, route tables or snapshots are to be sent next.
     pub fn push_due(&self, cx: &Context, router: &Router) -> Option<Time> {
         let withheld = (!self.withheld.is_empty()).then_some(cx.now.time);
         let tables = self.routing_due(router).filter(|_| self.may_route);
-        let all = [self.directory_due, self.deferred_due, withheld, tables];
+        let all = [
+            self.directory_due,
+            self.deferred_due,
+            withheld,
+            tables,
+            self.snapshots.due(),
+        ];
         all.into_iter().flatten().min()
     }
 }
@@ -130,7 +140,7 @@ impl DeliveryMut<'_> {
         self.delivery.recipients.insert(id.clone(), recipient);
     }
 
-    /// Sends the directory and the rooms that are due.
+    /// Sends the directory, the rooms and the snapshots that are due.
     pub fn push_delayed(&mut self) {
         let now = self.cx.now.time;
         if !self.grace.is_running() && self.delivery.directory_due.is_some_and(|due| due <= now) {
@@ -138,6 +148,7 @@ impl DeliveryMut<'_> {
         }
         self.send_deferred_rooms(now);
         self.send_withheld_rooms();
+        self.push_snapshots();
     }
 }
 

@@ -78,6 +78,7 @@ impl Delivery {
 impl DeliveryMut<'_> {
     /// Sends a room that has changed to all nodes that serve it.
     pub fn notify_room(&mut self, name: &RoomName) {
+        self.delivery.snapshots.mark_room(self.cx, name);
         let Some(room) = self.rooms.get(name) else {
             return;
         };

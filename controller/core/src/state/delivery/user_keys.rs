@@ -86,6 +86,7 @@ impl DeliveryMut<'_> {
     pub fn push_user_keys(&mut self) {
         for edge in self.nodes.edges() {
             self.push_user_keys_to(&edge);
+            self.delivery.snapshots.send_to(self.cx, &edge, 0);
         }
     }
 

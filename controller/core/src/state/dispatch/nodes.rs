@@ -52,6 +52,9 @@ impl State {
             self.delivery_mut().push_first_directory(&id);
         }
         self.delivery_mut().push_user_keys_to(&id);
+        self.delivery
+            .snapshots
+            .send_to(&self.cx, &id, join.snapshot);
         if role == Role::Relay {
             self.delivery_mut().push_groups_to(&id);
             self.delivery_mut().push_moves();
@@ -98,6 +101,9 @@ impl State {
                 .table_refused(id, version, reason, send_whole),
             NodeMessage::Attached(relays) => {
                 if self.nodes.set_attached(&id, relays) {
+                    for room in &self.nodes[&id].rooms {
+                        self.delivery.snapshots.mark_room(&self.cx, room);
+                    }
                     self.sync(&id);
                     self.delivery_mut().directory_changed();
                     self.router.changed(self.cx.now.time);
@@ -278,6 +284,7 @@ impl State {
     /// Sends everything that was withheld.
     pub(crate) fn end_grace(&mut self) {
         self.grace.end();
+        self.delivery.snapshots.mark_all(&self.cx);
         // First the directory: rooms and tables name nodes.
         self.delivery_mut().push_directory();
         self.groups_mut().take_member_changes();

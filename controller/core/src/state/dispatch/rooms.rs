@@ -4,8 +4,8 @@ use longspan_proto::ids::{Generation, NodeId, RoomName, Stream};
 use longspan_store::{Error, LeaseId, Write};
 
 use crate::state::{
-    Claim, Granted, HeldRoom, HeldStream, State, StoreReply,
-    claims::{Progress, Unleased},
+    Claim, Granted, HeldRoom, HeldStream, Output, RequestId, State, StoreReply,
+    claims::{Grant, Progress, Unleased},
     resource,
     rooms::{PublishedStream, StreamName, quota::admits_room_at},
 };
@@ -36,6 +36,9 @@ impl State {
         let room = &self.rooms[&name];
         let (has_sessions, is_prepared) = (room.has_sessions(), room.is_prepared);
         if is_new {
+            if self.nodes.has_autonomy(id) {
+                self.rooms_mut().note_countries(&name, id);
+            }
             self.sync(id);
             self.place_room(&name);
         }
@@ -67,6 +70,22 @@ impl State {
         self.delivery_mut().notify_rooms(changed);
     }
 
+    /// A publisher requests a stream.
+    pub(crate) fn claim(&mut self, id: RequestId, mut claim: Claim) {
+        let mut claims = self.claims_mut();
+        claim.proposal = claim
+            .proposal
+            .filter(|proposal| claims.is_possible(proposal));
+        if claims.can_grant_in_memory(&claim) {
+            let grant = claims.grant_in_memory(&claim);
+            let answer = grant.map(|grant| self.stream_granted(&claim, grant));
+            self.cx.output(Output::AnswerClaim(id, answer));
+        } else {
+            let unleased = claims.claim(id, claim);
+            self.create_leases(unleased);
+        }
+    }
+
     /// The store has answered the call that the first claim waits for.
     pub(super) fn claim_step(&mut self, name: StreamName, result: Result<StoreReply, Error>) {
         let Some(progress) = self.claims_mut().replied(&name, result) else {
@@ -74,13 +93,9 @@ impl State {
         };
         let unleased = match progress {
             Progress::Committed(committed, writes, revision) => {
-                let (claim, resource) = *committed;
+                let (claim, grant) = *committed;
                 self.store.mirror_writes(&writes, revision);
-                let granted = Granted {
-                    generation: resource.generation,
-                    hls_base: resource.hls_base,
-                };
-                self.stream_granted(&claim, resource);
+                let granted = self.stream_granted(&claim, grant);
                 self.claims_mut().answer(name, Ok(granted))
             }
             Progress::Conflict => self.claims_mut().read_generation(name),
@@ -99,10 +114,13 @@ impl State {
         }
     }
 
-    /// A claim was committed.
-    fn stream_granted(&mut self, claim: &Claim, resource: resource::Stream) {
+    fn stream_granted(&mut self, claim: &Claim, grant: Grant) -> Granted {
+        let Grant {
+            resource,
+            is_repeated,
+        } = grant;
         let (room, stream) = (&claim.room, &claim.stream);
-        let generation = resource.generation;
+        let (generation, hls_base) = (resource.generation, resource.hls_base);
         let published = PublishedStream {
             resource,
             session: claim.session,
@@ -113,9 +131,15 @@ impl State {
         let took_over = before.map(|before| before.resource.origin.to_string());
         let changed = self.rooms_mut().set_stream(room, stream, published);
         self.delivery_mut().notify_rooms(changed);
-        self.cx.event(claim.event(generation, took_over));
+        if !is_repeated {
+            self.cx.event(claim.event(generation, took_over));
+        }
         self.delivery_mut().notify_room(room);
         self.place_room(room);
+        Granted {
+            generation,
+            hls_base,
+        }
     }
 
     pub(super) fn stream_stored(
@@ -147,6 +171,10 @@ impl State {
         let Some(resource) = resource.filter(|_| !self.claims.is_busy(&room, &stream)) else {
             return;
         };
+        // An earlier leader may have granted it in memory, in place of the stored one.
+        if self.nodes.has_autonomy(id) {
+            self.claims_mut().delete_stream_resource(&room, &stream);
+        }
         // Written with the node's resources, unless a later generation was granted.
         let published = PublishedStream { resource, session };
         let changed = self.rooms_mut().set_stream(&room, &stream, published);

@@ -29,6 +29,7 @@ impl State {
             .reconnected(election, era, last_audit, snapshot.revision);
         self.sweep_due = self.cx.now.time + SWEEP_INTERVAL;
         self.abandon_calls();
+        self.delivery.snapshots.mark_all(&self.cx);
         let before = self.store_mut().replace_mirror(&snapshot, has_lost);
         self.nodes_mut().read_membership();
         self.delivery_mut().drop_doubtful_keys();
@@ -112,6 +113,7 @@ impl State {
 
     /// Applies a resource that was written. Resources that this program cannot read are ignored.
     fn apply_put(&mut self, key: Key, stored: &StoredValue) {
+        self.delivery.snapshots.mark_key(&self.cx, &key);
         let value = &*stored.value;
         match (key, stored.lease) {
             (Key::Node(id), Some(lease)) => {
@@ -183,6 +185,7 @@ impl State {
     /// Applies the deletion of a resource that `lease` held. If its node is still connected, the resource is
     /// written again.
     fn apply_delete(&mut self, key: Key, lease: Option<LeaseId>) {
+        self.delivery.snapshots.mark_key(&self.cx, &key);
         match key {
             Key::Node(id) => {
                 let Some(node) = self.nodes.get(&id) else {
@@ -326,6 +329,7 @@ impl State {
                 self.placement_committed(&room, attempt, result);
             }
             Initiator::IdleRoom(room) => {
+                self.delivery.snapshots.mark_room(&self.cx, &room);
                 if self.rooms.idle_room_deleted(&room, result) {
                     self.place_room(&room);
                 }
@@ -362,6 +366,7 @@ impl State {
     }
 
     fn push_rooms_again(&mut self) {
+        self.delivery.snapshots.mark_all(&self.cx);
         self.store_mut().push_store_state();
         self.policies_mut().push_soon();
         let all = self.rooms.keys().cloned().collect();

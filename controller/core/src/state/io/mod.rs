@@ -191,8 +191,8 @@ pub struct Granted {
 /// Why a publisher did not get a stream.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClaimError {
-    /// Another identity holds it.
-    #[error("stream {stream} in room {room} already has a publisher, at {origin}")]
+    /// Another publisher holds it.
+    #[error("stream {stream} in room {room} {}, at {origin}", if *.is_later { "was replaced by a later publisher" } else { "already has a publisher" })]
     Held {
         /// The room.
         room: RoomName,
@@ -200,6 +200,8 @@ pub enum ClaimError {
         stream: Stream,
         /// The edge of its publisher.
         origin: NodeId,
+        /// The refused publisher is live, and the other one began later.
+        is_later: bool,
     },
     /// The name is reserved.
     #[error("stream name {0}: names that start with @ are reserved")]

@@ -64,6 +64,12 @@ impl Nodes {
             .or_else(|| self.controller_without(cx, AUTONOMY))
     }
 
+    /// Whether a node can start classes without a controller.
+    pub fn has_autonomy(&self, id: &NodeId) -> bool {
+        self.get(id)
+            .is_some_and(|node| AUTONOMY.is_in(node.info.features))
+    }
+
     /// Refuses `what` while a node or controller would ignore it.
     pub fn check_scheduling(&self, cx: &Context, what: &str) -> Result<(), RequestError> {
         refuse_older(self.lacks_scheduling(cx), what)

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_proto::{control, ids::NodeId};
+use longspan_proto::{control, ids::NodeId, wire::Role};
 
 use super::Nodes;
 use crate::state::{
@@ -168,6 +168,27 @@ impl Nodes {
                 Some((resources, event))
             }
         })
+    }
+
+    /// All relays, also those that are down or cut off. Most occur twice.
+    pub fn listed_relays(&self) -> impl Iterator<Item = &resource::Node> {
+        let known = self.membership.known.values().map(|known| &known.info);
+        let known = known.filter(|node| node.role == Role::Relay);
+        known.chain(self.relays().map(|relay| &relay.info))
+    }
+
+    /// The countries of a node and of the relays that it is attached to, even if their leases have ended.
+    pub fn countries_of<'a>(&'a self, id: &NodeId) -> impl Iterator<Item = &'a String> + use<'a> {
+        let info = move |id: &NodeId| {
+            let present = self.by_id.get(id).map(|node| &node.info);
+            present.or_else(|| Some(&self.membership.known.get(id)?.info))
+        };
+        let own = info(id);
+        let relays = own
+            .into_iter()
+            .flat_map(|node| &node.attached)
+            .filter_map(info);
+        relays.chain(own).map(|node| &node.country)
     }
 
     /// Whether operators see the node.

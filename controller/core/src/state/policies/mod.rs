@@ -39,6 +39,7 @@ use super::{
     context::schedule,
     key::Key,
     resource::{self, PathPolicy, Retention},
+    rooms::of_tenant,
     store::set_entry,
 };
 
@@ -99,6 +100,25 @@ impl Policies {
 
     pub fn tenants(&self) -> &BTreeMap<Tenant, controls::resource::Tenant> {
         &self.tenants
+    }
+
+    /// A tenant's rooms that have a policy, a control, restrictions or a CDN of their own.
+    pub fn rooms_with_settings(&self, tenant: &Tenant) -> BTreeSet<RoomName> {
+        let cdns = self
+            .cdns
+            .range((tenant.clone(), None)..)
+            .map(|(scope, _)| scope.clone());
+        let cdns = cdns.take_while(|(owner, _)| owner == tenant);
+        cdns.filter_map(|(tenant, room)| {
+            Some(RoomName {
+                tenant,
+                room: room?,
+            })
+        })
+        .chain(of_tenant(&self.by_room, tenant).map(|(name, _)| name.clone()))
+        .chain(of_tenant(&self.controls, tenant).map(|(name, _)| name.clone()))
+        .chain(of_tenant(&self.restrictions, tenant).map(|(name, _)| name.clone()))
+        .collect()
     }
 
     /// A room's path policy.

@@ -45,12 +45,26 @@ impl Policies {
         groups: &Groups,
         name: &RoomName,
     ) -> RoomTerms {
+        self.terms_given(store, rooms, groups, name, || {
+            nodes.node_without_residency().is_some()
+        })
+    }
+
+    /// The same for many rooms, without a search of all nodes for each.
+    pub fn terms_given(
+        &self,
+        store: &Store,
+        rooms: &Rooms,
+        groups: &Groups,
+        name: &RoomName,
+        lacks_residency: impl FnOnce() -> bool,
+    ) -> RoomTerms {
         let Some(policy) = self.policy_of(name) else {
             return RoomTerms::default();
         };
         let paths = policy.paths.as_ref();
         let binds_all = paths.is_some_and(|paths| paths.scope == Scope::All);
-        if !binds_all && nodes.node_without_residency().is_some() {
+        if !binds_all && lacks_residency() {
             return RoomTerms::default();
         }
         let even = self.policy_revision(store, name) << 1;

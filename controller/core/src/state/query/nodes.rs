@@ -381,3 +381,13 @@ pub fn is_connected(state: &State, node: &NodeId) -> bool {
 pub fn lacks_autonomy(state: &State) -> Option<NodeId> {
     state.nodes.lacks_autonomy(&state.cx)
 }
+
+/// How often the settings in snapshots have changed during this term.
+pub fn snapshot_changes(state: &State) -> u64 {
+    state.delivery.snapshots.changes()
+}
+
+/// The relays that were sent so many [`snapshot_changes`]. None: they are about to be sent.
+pub fn snapshot_holders(state: &State, changes: u64) -> Option<Vec<NodeId>> {
+    state.delivery.snapshots.holders(changes)
+}

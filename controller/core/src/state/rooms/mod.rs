@@ -62,6 +62,10 @@ pub(crate) struct Room {
     /// The stage of `moving`, as the group's leader reported last.
     pub stage: MoveStage,
     pub last_move: Option<Box<LastMove>>,
+    /// The countries in which it has been served.
+    pub countries: Vec<String>,
+    /// How many of them its resource has.
+    pub countries_stored: usize,
     /// A change of its resource is under way.
     pub commit_pending: bool,
     /// The deletion of its resource is under way.

@@ -66,6 +66,8 @@ impl Rooms {
     pub fn stored(&mut self, name: RoomName, stored: resource::Room) {
         let room = self.by_name.entry(name.clone()).or_default();
         room.created_ms = stored.created_ms;
+        room.add_countries(&stored.countries);
+        room.countries_stored = stored.countries.len();
         // A store restored from a backup may not know the last move.
         if stored.moved < room.moved {
             return;

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longspan_proto::ids::RoomName;
+use longspan_proto::ids::{NodeId, RoomName};
 use longspan_store::Compare;
+use longspan_topology::graph;
 
 use super::{Room, Rooms};
 use crate::state::{
@@ -23,7 +24,20 @@ impl Room {
             moved: self.moved,
             moving: self.moving.as_deref().cloned(),
             last_move: self.last_move.as_deref().cloned(),
+            countries: self.countries.clone(),
         }
+    }
+
+    pub(super) fn add_countries<'a>(&mut self, countries: impl IntoIterator<Item = &'a String>) {
+        for country in countries {
+            if graph::country(country).is_some() && !self.countries.contains(country) {
+                self.countries.push(country.clone());
+            }
+        }
+    }
+
+    fn has_new_countries(&self) -> bool {
+        self.countries.len() > self.countries_stored
     }
 }
 
@@ -38,7 +52,7 @@ impl Rooms {
         let mut stored = stored.peekable();
         let unplaced = self.by_name.iter().filter(|(name, room)| {
             while stored.next_if(|it| it < name).is_some() {}
-            room.group.is_none() || stored.peek() != Some(name)
+            room.group.is_none() || room.has_new_countries() || stored.peek() != Some(name)
         });
         unplaced.map(|(name, _)| name.clone()).collect()
     }
@@ -70,12 +84,22 @@ impl Rooms {
 }
 
 impl RoomsMut<'_> {
+    /// A node serves a room. Its countries are stored when the room is placed next.
+    pub fn note_countries(&mut self, name: &RoomName, node: &NodeId) {
+        if let Some(room) = self.rooms.by_name.get_mut(name) {
+            room.add_countries(self.nodes.countries_of(node));
+        }
+    }
+
     /// Notes whether a room lacks its resource or its group. Returns whether it does, and can be placed now.
     pub fn begin_placement(&mut self, name: &RoomName) -> bool {
         let Some(room) = self.rooms.by_name.get(name).filter(|room| room.needs_log()) else {
             return false;
         };
-        if room.group.is_some() && self.store.mirror().contains_key(&Key::Room(name.clone())) {
+        if room.group.is_some()
+            && !room.has_new_countries()
+            && self.store.mirror().contains_key(&Key::Room(name.clone()))
+        {
             self.rooms.unplaced.remove(name);
             return false;
         }
@@ -86,12 +110,12 @@ impl RoomsMut<'_> {
     /// Writes a room's resource, unless that would add nothing to the stored one.
     pub fn commit_placement(&mut self, name: &RoomName, group: Option<GroupId>, attempt: u32) {
         let key = Key::Room(name.clone());
-        if group.is_none() && self.store.mirror().contains_key(&key) {
-            return;
-        }
         let Some(room) = self.rooms.by_name.get_mut(name) else {
             return;
         };
+        if group.is_none() && !room.has_new_countries() && self.store.mirror().contains_key(&key) {
+            return;
+        }
         room.commit_pending = true;
         let resource = resource::Room {
             created_ms: match room.created_ms {

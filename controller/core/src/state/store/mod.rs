@@ -5,7 +5,7 @@ pub(super) mod loss;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use longspan_proto::ids::Generation;
+use longspan_proto::{ids::Generation, time::Time};
 use longspan_store::{self as store, Entry, LeaseId, Revision, Snapshot, Write, decode};
 use serde::de::DeserializeOwned;
 
@@ -20,6 +20,7 @@ pub(crate) struct Store {
     is_up: bool,
     /// Why it could not be reached last.
     why_lost: Arc<str>,
+    lost_at: Time,
     era: u16,
     /// The era to which the store's is to be raised.
     wanted_era: u16,
@@ -76,6 +77,11 @@ impl Store {
 
     pub fn is_up(&self) -> bool {
         self.is_up
+    }
+
+    /// Since when it cannot be reached; none: it can, or has never been read.
+    pub fn lost_since(&self) -> Option<Time> {
+        (!self.is_up && self.election != 0).then_some(self.lost_at)
     }
 
     pub fn mirror(&self) -> &BTreeMap<Key, StoredValue> {
@@ -229,6 +235,7 @@ impl StoreMut<'_> {
     pub fn lost(&mut self, why: Arc<str>) {
         self.store.why_lost = why;
         if std::mem::replace(&mut self.store.is_up, false) {
+            self.store.lost_at = self.cx.now.time;
             self.cx.event(Event::StoreLost);
         }
     }

@@ -19,7 +19,7 @@ use crate::state::{
 };
 
 /// Writes or deletes a resource as the platform's services do.
-fn store(world: &mut World, key: PlatformKey, value: Option<String>) {
+pub fn store(world: &mut World, key: PlatformKey, value: Option<String>) {
     let key = Key::Platform(key).to_string();
     let write = value.map_or(Write::Delete(key.clone()), |value| Write::put(key, value));
     let (compares, writes) = (Vec::new(), vec![write]);

@@ -110,7 +110,7 @@ impl Backbone {
     }
 }
 
-fn all_within(country: &[u8; 2]) -> PathPolicyChange {
+pub fn all_within(country: &[u8; 2]) -> PathPolicyChange {
     PathPolicyChange {
         scope: Some(Scope::All),
         ..within(&[country])

@@ -15,6 +15,7 @@ use longspan_proto::{
     hash::{FNV_OFFSET, fnv1a, mix64},
     ids::NodeId,
 };
+use longspan_topology::neighbours::FULL_MESH;
 
 use crate::state::resource;
 
@@ -34,6 +35,8 @@ pub(crate) struct Index {
     rings: BTreeMap<String, Vec<(u64, usize)>>,
     /// The relays of each region.
     relays: BTreeMap<String, Vec<NodeId>>,
+    /// The regions with relays in each country. Empty in a full mesh, where an edge reaches every relay over its own.
+    regions: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Index {
@@ -45,6 +48,7 @@ impl Index {
             of_tenants: BTreeMap::new(),
             rings: BTreeMap::new(),
             relays: BTreeMap::new(),
+            regions: BTreeMap::new(),
         };
         let mut features = HashSet::new();
         for (at, node) in whole.entries().iter().map(|it| it.node()).enumerate() {
@@ -53,6 +57,13 @@ impl Index {
                 index.common.push(at);
             }
             let region = node.region.clone();
+            if node.role() == Role::Relay && !node.country.is_empty() {
+                index
+                    .regions
+                    .entry(node.country.clone())
+                    .or_default()
+                    .insert(region.clone());
+            }
             match (node.role(), &node.tenant_edge) {
                 (Role::Relay, _) => index
                     .relays
@@ -75,6 +86,9 @@ impl Index {
             .rings
             .values_mut()
             .for_each(|ring| ring.sort_unstable());
+        if index.all_relays().len() <= FULL_MESH {
+            index.regions.clear();
+        }
         index
     }
 
@@ -104,13 +118,15 @@ impl Index {
         places
     }
 
-    /// The relays that an edge needs paths to: those of its own relays' regions, and of its peers' or their relays'.
+    /// The relays that an edge needs paths to: those of its own relays' regions, of its peers' or their relays', and its
+    /// country's registries.
     pub fn destinations(&self, edge: &resource::Node, peers: &BTreeSet<NodeId>) -> Vec<NodeId> {
         let node = |name: &str| Some(self.node(*self.places.get(name)?));
         let peers = peers.iter().chain(&edge.attached).filter_map(|it| node(it));
         let with_relays =
             peers.flat_map(|peer| peer.attached.iter().filter_map(|it| node(it)).chain([peer]));
-        let regions: BTreeSet<&String> = with_relays.map(|it| &it.region).collect();
+        let mut regions: BTreeSet<&String> = with_relays.map(|it| &it.region).collect();
+        regions.extend(self.regions.get(&edge.country).into_iter().flatten());
         let relays = regions.into_iter().filter_map(|it| self.relays.get(it));
         relays.flatten().cloned().collect()
     }
@@ -130,4 +146,38 @@ fn position(name: &str) -> u64 {
 
 fn accepts_users(edge: &Node) -> bool {
     !edge.draining && !edge.cordoned && !edge.http_url.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use longspan_proto::directory::Entry;
+
+    use super::*;
+    use crate::state::tests::info;
+
+    #[test]
+    fn an_edge_needs_paths_to_its_countrys_relays_unless_the_mesh_is_full() {
+        let relay = |number: usize| {
+            Entry::new(Node {
+                id: format!("relay-{number:02}"),
+                role: Role::Relay.into(),
+                region: format!("region-{number}"),
+                country: if number < 3 { "CN" } else { "DE" }.into(),
+                ..Node::default()
+            })
+        };
+        let edge = resource::Node {
+            country: "CN".into(),
+            ..info("bj-edge-1", 1)
+        };
+        for (relays, needed) in [(FULL_MESH, 0), (FULL_MESH + 1, 3)] {
+            let whole = Snapshot::new((0..relays).map(relay).collect(), Default::default());
+            assert_eq!(
+                Index::new(whole.into())
+                    .destinations(&edge, &BTreeSet::new())
+                    .len(),
+                needed
+            );
+        }
+    }
 }
