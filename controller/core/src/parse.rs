@@ -201,7 +201,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
             };
             NodeMessage::Status(status, groups, moves, policies)
         }
-        M::Answer(answer) => NodeMessage::Answer(answer),
+        M::Answer(answer) => NodeMessage::Answer(Box::new(answer)),
         M::Traced(traced) => {
             let tracks = list("traced.tracks", traced.tracks, MAX_TRACED, traced_track)?;
             NodeMessage::Traced(traced.id, tracks)

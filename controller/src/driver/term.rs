@@ -406,7 +406,7 @@ impl Term<'_> {
                 self.input(Input::Disconnected(conn));
             }
 
-            Message::Received(conn, NodeMessage::Answer(answer)) => self.answered(conn, answer),
+            Message::Received(conn, NodeMessage::Answer(answer)) => self.answered(conn, *answer),
             Message::Received(conn, message) => self.input(Input::Received(conn, message)),
             Message::Claim(claim, reply) => {
                 let id = self.next_id();

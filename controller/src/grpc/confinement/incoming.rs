@@ -72,10 +72,10 @@ pub fn incoming(tenant: &str, message: NodeMessage) -> Option<NodeMessage> {
             Vec::new(),
             Vec::new(),
         )),
-        NodeMessage::Answer(Answer { id, reply }) => Some(NodeMessage::Answer(Answer {
-            id,
-            reply: reply.and_then(|it| answer(tenant, it)),
-        })),
+        NodeMessage::Answer(received) => Some(NodeMessage::Answer(Box::new(Answer {
+            id: received.id,
+            reply: received.reply.and_then(|reply| answer(tenant, reply)),
+        }))),
         // These are about itself and its own links, or answer what it was asked.
         NodeMessage::Heartbeat
         | NodeMessage::Links(_)

@@ -166,7 +166,7 @@ fn what_it_reports_of_another_tenant_is_dropped() {
         })),
     ];
     for reply in replies {
-        let answer = NodeMessage::Answer(with!(Answer { reply: reply }));
+        let answer = NodeMessage::Answer(with!(Answer { reply: reply }).into());
         let taken = format!("{:?}", incoming("north", answer));
         assert!(
             taken.contains("north") && !taken.contains("south"),

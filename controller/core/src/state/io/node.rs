@@ -140,7 +140,7 @@ pub enum NodeMessage {
     /// The answer to a [`Trace`](longspan_proto::control::Trace).
     Traced(u64, Vec<TracedTrack>),
     /// The answer to a [`Query`](longspan_proto::control::Query), which the driver has sent.
-    Answer(longspan_proto::control::Answer),
+    Answer(Box<longspan_proto::control::Answer>),
 }
 
 /// A placement group as one of its members sees it.
