@@ -24,6 +24,7 @@ mod events;
 mod groups;
 mod limits;
 mod links;
+pub mod moderation;
 mod nodes;
 mod outages;
 mod overrides;

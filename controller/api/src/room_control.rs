@@ -1,5 +1,8 @@
 //! Creating and ending rooms, and moderating their participants.
 
+use std::collections::BTreeMap;
+
+use longspan_proto::{control, ids::NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -148,6 +151,49 @@ pub struct Participants {
     pub next: Option<String>,
     /// The edges whose participants are missing.
     pub unreached: Vec<UnreachedEdge>,
+}
+
+impl Participants {
+    /// One page, from each edge's first `limit + 1` participants.
+    pub fn merge(
+        pages: impl IntoIterator<Item = (NodeId, Vec<control::Participant>)>,
+        limit: usize,
+        permissions: impl Fn(&str) -> Permissions,
+        unreached: Vec<UnreachedEdge>,
+    ) -> Participants {
+        let mut merged = BTreeMap::new();
+        for (edge, page) in pages {
+            for it in page {
+                let all = merged.entry(it.identity.clone()).or_insert(Participant {
+                    permissions: permissions(&it.identity),
+                    identity: it.identity,
+                    name: it.name,
+                    joined_ms: it.joined_ms,
+                    edges: Vec::new(),
+                    protocols: Vec::new(),
+                    streams: Vec::new(),
+                });
+                all.joined_ms = all.joined_ms.min(it.joined_ms);
+                all.edges.push(edge.to_string());
+                for (all, more) in [
+                    (&mut all.protocols, it.protocols),
+                    (&mut all.streams, it.streams),
+                ] {
+                    all.extend(more);
+                    all.sort_unstable();
+                    all.dedup();
+                }
+            }
+        }
+        let page = crate::Page::new(merged.into_values().collect(), limit, false, |last| {
+            last.identity.clone()
+        });
+        Participants {
+            participants: page.items,
+            next: page.next,
+            unreached,
+        }
+    }
 }
 
 /// An identity with at least one session in a room.

@@ -3,6 +3,7 @@
 //!
 //! * [`tenants`], [`api_tokens`], [`keys`], [`stream_keys`], [`enrolment`]: who may do what.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`participants`]: counts them; [`cdns`].
+//! * [`actions`]: records what edges have decided without a controller.
 //! * [`events`]: rooms' events and attendance; [`messages`]: the application's messages; [`webhooks`].
 //! * `preparation`: keeps the logs of classes that are still to come. `generations`: deletes those of past streams.
 //! * [`classes`]: each use of a room, with its attendance; [`database`]: where history goes.
@@ -14,6 +15,7 @@
 //! * [`backbone`]: the leader's state and nodes; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
 //! * [`SharedSettings`]: what controllers must agree on; [`retention_clock`]: the time by which data is deleted.
 
+pub mod actions;
 pub mod api_tokens;
 pub mod backbone;
 pub mod cdns;

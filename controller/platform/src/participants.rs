@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_api::{self as api, Page, TenantUsage};
+use longspan_api::{self as api, TenantUsage};
 use longspan_clock::unix_ms;
 use longspan_core::state::query::{self, CountedRoom};
 use longspan_proto::{
@@ -126,46 +126,22 @@ impl Participants {
             limit: limit as u32 + 1,
         });
         let (replies, applied) = self.cx.backbone.broadcast(edges, request).await;
-        let mut merged = BTreeMap::new();
-        for (edge, reply) in replies {
-            let Reply::Participants(page) = reply else {
-                continue;
-            };
-            for it in page.participants {
-                let restriction = restrictions.binary_search_by(|r| r.identity.cmp(&it.identity));
-                let all = merged
-                    .entry(it.identity.clone())
-                    .or_insert(api::Participant {
-                        identity: it.identity,
-                        name: it.name,
-                        joined_ms: it.joined_ms,
-                        edges: Vec::new(),
-                        protocols: Vec::new(),
-                        streams: Vec::new(),
-                        permissions: restriction
-                            .map(|at| restrictions[at].permissions)
-                            .unwrap_or_default(),
-                    });
-                all.joined_ms = all.joined_ms.min(it.joined_ms);
-                all.edges.push(edge.to_string());
-                for (all, more) in [
-                    (&mut all.protocols, it.protocols),
-                    (&mut all.streams, it.streams),
-                ] {
-                    all.extend(more);
-                    all.sort_unstable();
-                    all.dedup();
-                }
-            }
-        }
-        let page = Page::new(merged.into_values().collect(), limit, false, |last| {
-            last.identity.clone()
+        let pages = replies.into_iter().filter_map(|(edge, reply)| match reply {
+            Reply::Participants(page) => Some((edge, page.participants)),
+            _ => None,
         });
-        Ok(api::Participants {
-            participants: page.items,
-            next: page.next,
-            unreached: applied.unreached,
-        })
+        let permissions = |identity: &str| {
+            let found = restrictions.binary_search_by(|it| it.identity.as_str().cmp(identity));
+            found
+                .map(|at| restrictions[at].permissions)
+                .unwrap_or_default()
+        };
+        Ok(api::Participants::merge(
+            pages,
+            limit,
+            permissions,
+            applied.unreached,
+        ))
     }
 
     /// What a tenant uses now, at the edges that answer.

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+pub use longspan_api::moderation::{CLOSED_FOR, STOPPED_FOR};
 use longspan_api::{Applied, Permissions};
 use longspan_clock::unix_ms;
 use longspan_core::state::{
@@ -16,11 +17,6 @@ use longspan_store::{Author, BULK, Collection, Resource, Transaction};
 use tokio::time::sleep;
 
 use crate::{Error, context::Context, secrets::hashed};
-
-/// How long an ended room stays closed by default: longer than clients keep reconnecting.
-pub const CLOSED_FOR: Duration = Duration::from_secs(3_600);
-/// How long a stopped stream stays stopped by default.
-pub const STOPPED_FOR: Duration = Duration::from_secs(60);
 
 /// A room's metadata, in bytes.
 pub const MAX_METADATA: usize = 4_096;
@@ -66,7 +62,7 @@ pub enum Moderation {
 }
 
 impl Moderation {
-    fn apply(self, restriction: &mut Restriction, now_ms: u64) {
+    fn apply(self, restriction: &mut Restriction, now_ms: u64, revision: u64) {
         let before = restriction.permissions;
         match self {
             Moderation::Remove | Moderation::Ban(_) => {
@@ -75,13 +71,7 @@ impl Moderation {
                 if let Moderation::Ban(time) = self {
                     restriction.banned_until_ms = now_ms + time.as_millis() as u64;
                 }
-                // A participant who rejoins is no longer on stage, but still muted.
-                let forbidden = |permission: Option<bool>| permission.filter(|it| !it);
-                restriction.permissions = Permissions {
-                    audio: forbidden(before.audio),
-                    video: forbidden(before.video),
-                    messages: forbidden(before.messages),
-                };
+                restriction.permissions = off_stage(before);
             }
             Moderation::Unban => (restriction.removed_ms, restriction.banned_until_ms) = (0, 0),
             Moderation::Permit(new, reset) => {
@@ -96,9 +86,39 @@ impl Moderation {
                     messages: new.messages.or(kept.messages),
                 };
                 restriction.permissions_ms = now_ms;
+                let set = [new.audio, new.video, new.messages];
+                for (origin, permission) in restriction.origins.iter_mut().zip(set) {
+                    if permission == Some(false) {
+                        origin.revision = revision;
+                    }
+                }
             }
         }
     }
+}
+
+/// A participant who rejoins after a removal is no longer on stage, but still muted.
+pub(crate) fn off_stage(before: Permissions) -> Permissions {
+    let forbidden = |permission: Option<bool>| permission.filter(|it| !it);
+    Permissions {
+        audio: forbidden(before.audio),
+        video: forbidden(before.video),
+        messages: forbidden(before.messages),
+    }
+}
+
+/// Adds or replaces a stopped stream.
+pub(crate) fn add_stop(control: &mut Control, stream: &Stream, stop: Stop) -> Result<(), Error> {
+    let stopped = &mut control.stopped;
+    if stopped.len() >= MAX_STOPPED {
+        stopped.retain(|_, other| other.until_ms > stop.at_ms);
+    }
+    stopped.insert(stream.clone(), stop);
+    if stopped.len() > MAX_STOPPED {
+        let why = format!("the limit of {MAX_STOPPED} stopped streams per room is reached");
+        return Err(Error::Refused(why));
+    }
+    Ok(())
 }
 
 /// See the [module](self).
@@ -190,19 +210,11 @@ impl Rooms {
         author: &Author,
     ) -> Result<Applied, Error> {
         let stopped = self.confirmed(room, |tx| {
-            let count = self.update(tx, room, |Control { stopped, .. }| {
-                let at_ms = unix_ms();
-                if stopped.len() >= MAX_STOPPED {
-                    stopped.retain(|_, stop| stop.until_ms > at_ms);
-                }
-                let until_ms = at_ms + stopped_for.as_millis() as u64;
-                stopped.insert(stream.clone(), Stop { at_ms, until_ms });
-                stopped.len()
-            })?;
-            if count > MAX_STOPPED {
-                let why = format!("the limit of {MAX_STOPPED} stopped streams per room is reached");
-                return Err(Error::Refused(why));
-            }
+            let at_ms = unix_ms();
+            let until_ms = at_ms + stopped_for.as_millis() as u64;
+            self.update(tx, room, |control| {
+                add_stop(control, stream, Stop { at_ms, until_ms })
+            })??;
             tx.audit(author, "stream", format!("{room}/{stream}"), "stopped");
             Ok(())
         });
@@ -217,7 +229,7 @@ impl Rooms {
         moderation: Moderation,
         author: &Author,
     ) -> Result<Applied, Error> {
-        let id = (room.clone(), hashed(identity));
+        let revision = self.cx.backbone.inspect(query::room_revision).await?;
         let action = match moderation {
             Moderation::Remove => Some("removed".to_owned()),
             Moderation::Ban(time) => Some(format!("banned for {} s", time.as_secs())),
@@ -227,28 +239,52 @@ impl Rooms {
         };
         let moderated = self.confirmed(room, |tx| {
             if let Some(action) = &action {
-                tx.audit(author, "participant", format!("{identity} in {room}"), action);
+                tx.audit(
+                    author,
+                    "participant",
+                    format!("{identity} in {room}"),
+                    action,
+                );
             }
-            let ended_ms = self.controls.get(tx, room)?.map_or(0, |control| control.ended_ms);
-            let now_ms = unix_ms().max(ended_ms + 1);
-            let in_effect = |restriction: &Restriction| restriction.in_effect(now_ms, ended_ms);
-            let before = self.restrictions.get(tx, &id)?.as_ref().and_then(in_effect);
-            let mut restriction = before.clone().unwrap_or_default();
-            identity.clone_into(&mut restriction.identity);
-            moderation.apply(&mut restriction, now_ms);
-            let Some(restriction) = in_effect(&restriction) else {
-                return Ok(self.restrictions.delete(tx, &id).map(drop)?);
-            };
-            let all = self.restrictions.scan(tx)?;
-            let others = all.find(&room.to_string()).filter_map(|(_, other)| in_effect(other));
-            if before.is_none() && others.count() >= MAX_RESTRICTIONS_PER_ROOM {
-                return Err(Error::Refused(format!(
-                    "the limit of {MAX_RESTRICTIONS_PER_ROOM} restricted identities per room is reached"
-                )));
-            }
-            Ok(self.restrictions.put(tx, &id, &restriction)?)
+            self.restrict(tx, room, identity, |restriction, now_ms, _| {
+                moderation.apply(restriction, now_ms, revision)
+            })
         });
         moderated.await
+    }
+
+    /// Changes what is in effect for an identity. `change` also gets the time, and that of the room's last end.
+    pub(crate) fn restrict(
+        &self,
+        tx: &mut Transaction,
+        room: &RoomName,
+        identity: &str,
+        change: impl FnOnce(&mut Restriction, u64, u64),
+    ) -> Result<(), Error> {
+        let id = (room.clone(), hashed(identity));
+        let ended_ms = self
+            .controls
+            .get(tx, room)?
+            .map_or(0, |control| control.ended_ms);
+        let now_ms = unix_ms().max(ended_ms + 1);
+        let in_effect = |restriction: &Restriction| restriction.in_effect(now_ms, ended_ms);
+        let before = self.restrictions.get(tx, &id)?.as_ref().and_then(in_effect);
+        let mut restriction = before.clone().unwrap_or_default();
+        identity.clone_into(&mut restriction.identity);
+        change(&mut restriction, now_ms, ended_ms);
+        let Some(restriction) = in_effect(&restriction) else {
+            return Ok(self.restrictions.delete(tx, &id).map(drop)?);
+        };
+        let all = self.restrictions.scan(tx)?;
+        let others = all
+            .find(&room.to_string())
+            .filter_map(|(_, other)| in_effect(other));
+        if before.is_none() && others.count() >= MAX_RESTRICTIONS_PER_ROOM {
+            return Err(Error::Refused(format!(
+                "the limit of {MAX_RESTRICTIONS_PER_ROOM} restricted identities per room is reached"
+            )));
+        }
+        Ok(self.restrictions.put(tx, &id, &restriction)?)
     }
 
     /// An identity's ban and removal, as far as they have not expired.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use longspan_store::Leader;
 
 use crate::{
+    actions::Actions,
     api_tokens::ApiTokens,
     backbone::Backbone,
     cdns::Cdns,
@@ -42,6 +43,7 @@ pub struct Services {
     pub members: Members,
     pub rooms: Rooms,
     pub participants: Participants,
+    pub actions: Actions,
     pub cdns: Cdns,
     pub webhooks: Webhooks,
     pub classes: Classes,
@@ -77,6 +79,7 @@ impl Services {
         let recordings = Recordings::new(&cx, &tenants, &rooms, &webhooks, &classes, &board);
         Services {
             participants: Participants::new(&cx, &rooms),
+            actions: Actions::new(&cx, &tenants, &erasures, &rooms, &classes),
             cdns: Cdns::new(&cx, &tenants),
             logs: RoomLogs::new(&cx, &rooms, &webhooks, &classes),
             decks: Decks(recordings.clone()),
@@ -122,6 +125,7 @@ impl Services {
             self.cx.leader.run(),
             self.keys.follow(),
             self.keys.follow_key_sets(),
+            self.stream_keys.follow(),
             self.webhooks.convert_urls(),
             self.members.remove_ephemeral_edges(),
             loads::share(&self.cx),

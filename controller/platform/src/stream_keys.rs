@@ -5,11 +5,15 @@ use std::{sync::Arc, time::Duration};
 use longspan_api::Event;
 use longspan_clock::unix_ms;
 use longspan_proto::{
+    control::{KnownStreamKey, SnapshotEntry, StreamKeyReply},
     ids::{Room, RoomName, Stream, Tenant},
+    snapshot::STREAM_KEYS,
     stream_key::StreamKey,
 };
 use longspan_store::{self as store, Author, Collection, Limit, Resource, Store};
+use prost::Message;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 
 use crate::{
     context::Context,
@@ -18,6 +22,8 @@ use crate::{
 
 /// A key is kept for so long after it has expired, so that its user learns why it is refused. In ms.
 const KEPT_MS: u64 = 30 * 24 * 3_600_000;
+/// The pause after the keys could not be read.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// What a key opens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -65,6 +71,31 @@ impl Grant {
     /// Whether the key is refused for its age.
     pub fn has_ended(&self, now_ms: u64) -> bool {
         self.ends_ms.is_some_and(|ends| ends < now_ms)
+    }
+
+    /// As edges get it.
+    pub fn message(&self) -> StreamKeyReply {
+        StreamKeyReply {
+            tenant: self.room.tenant.to_string(),
+            room: self.room.room.to_string(),
+            stream: self.stream.to_string(),
+            identity: self.identity.clone(),
+            ends_ms: self.ends_ms.unwrap_or_default(),
+            made_ms: self.made_ms,
+        }
+    }
+
+    /// The tenant's own edges may read it: the hash of 80 random bits does not give the key.
+    fn entry(&self, id: &str) -> SnapshotEntry {
+        let known = KnownStreamKey {
+            secret_hash: self.secret.clone(),
+            grant: Some(self.message()),
+        };
+        SnapshotEntry {
+            key: format!("{STREAM_KEYS}{id}"),
+            tenant: self.room.tenant.to_string(),
+            value: known.encode_to_vec().into(),
+        }
     }
 }
 
@@ -114,12 +145,40 @@ pub async fn check(store: &dyn Store, key: &StreamKey, now_ms: u64) -> Result<Ar
 pub struct StreamKeys {
     cx: Context,
     grants: Collection<Grant>,
+    publishing: Mutex<()>,
 }
 
 impl StreamKeys {
     pub(crate) fn new(cx: &Context) -> StreamKeys {
         let (cx, grants) = (cx.clone(), cx.leader.collection());
-        StreamKeys { cx, grants }
+        StreamKeys {
+            cx,
+            grants,
+            publishing: Mutex::default(),
+        }
+    }
+
+    /// Keeps the keys in relays' snapshots up to date, until it is dropped.
+    pub(crate) async fn follow(&self) {
+        loop {
+            let mut changes = self.grants.changes();
+            match self.publish().await {
+                Ok(()) => drop(changes.changed().await),
+                Err(_) => tokio::time::sleep(RETRY).await,
+            }
+        }
+    }
+
+    async fn publish(&self) -> Result<(), Error> {
+        let _in_order = self.publishing.lock().await;
+        let entries = (self.grants.read().await?.all())
+            .map(|(id, grant)| grant.entry(id))
+            .collect();
+        self.cx
+            .backbone
+            .set_snapshot_entries(STREAM_KEYS, entries)
+            .await;
+        Ok(())
     }
 
     /// Creates a key. Only the result has its secret.
@@ -147,6 +206,8 @@ impl StreamKeys {
             self.grants.put(tx, &id, &grant)
         });
         created.await?;
+        // `follow` repeats it after a failure.
+        let _ = self.publish().await;
         Ok(key)
     }
 
@@ -173,6 +234,8 @@ impl StreamKeys {
             let own = before.filter(|grant| tenant.is_none_or(|own| *own == grant.room.tenant));
             own.ok_or(Error::Unknown)
         });
-        revoked.await.map(drop)
+        revoked.await?;
+        let _ = self.publish().await;
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 //! Only the leader serves. Other controllers answer UNAVAILABLE and name the leader, to which nodes connect
 //! at once. Nodes also have a list of all controllers.
 
+mod actions;
 mod admission;
 mod api;
 mod certificate;
@@ -26,11 +27,12 @@ use longspan_core::parse;
 use longspan_proto::{
     LEADER_METADATA, RETRY_METADATA,
     control::{
-        ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest,
-        FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring, PingReply, PingRequest,
-        RefreshKeysRequest, ReleaseReply, ReleaseRequest, Role, RoomServiceReply,
-        RoomServiceRequest, StreamKeyReply, StreamKeyRequest, ToNode, TranscodesReply,
-        TranscodesRequest, VerifyTokenReply, VerifyTokenRequest, from_node, nodes_server::Nodes,
+        ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest, Done,
+        FindRecordingsRequest, FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring,
+        PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, Role,
+        RoomActions, RoomServiceReply, RoomServiceRequest, StreamKeyReply, StreamKeyRequest,
+        ToNode, TranscodesReply, TranscodesRequest, VerifyTokenReply, VerifyTokenRequest,
+        from_node, nodes_server::Nodes,
     },
     features::{DIRECTORY_CHANGES, SUBSETS},
     ids::NodeId,
@@ -279,9 +281,10 @@ impl Nodes for Service {
 
     async fn record_actions(
         &self,
-        _: Request<longspan_proto::control::RoomActions>,
-    ) -> Result<Response<longspan_proto::control::Done>, Status> {
-        Err(Status::unimplemented("record_actions"))
+        request: Request<RoomActions>,
+    ) -> Result<Response<Done>, Status> {
+        self.recorded_actions(request).await?;
+        Ok(Response::new(Done::default()))
     }
 
     async fn control_room(

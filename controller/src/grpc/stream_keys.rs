@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 use super::{certificate, rejected};
 use crate::driver::Handle;
 use longspan_clock::unix_ms;
-use longspan_platform::stream_keys::{self, Error, Grant};
+use longspan_platform::stream_keys::{self, Error};
 
 pub async fn check(
     handle: &Handle,
@@ -22,23 +22,8 @@ pub async fn check(
         .map_err(|why| rejected("bad_stream_key", &format!("{why}")))?;
     let checked = stream_keys::check(&*handle.store, &key, unix_ms()).await;
     let grant = checked.map_err(|error| status(edge, &key, &error))?;
-    let Grant {
-        room,
-        stream,
-        identity,
-        ends_ms,
-        made_ms,
-        ..
-    } = Grant::clone(&grant);
-    certificate::check_tenant(&request, &room.tenant)?;
-    Ok(Response::new(StreamKeyReply {
-        tenant: room.tenant.to_string(),
-        room: room.room.to_string(),
-        stream: stream.to_string(),
-        identity,
-        ends_ms: ends_ms.unwrap_or_default(),
-        made_ms,
-    }))
+    certificate::check_tenant(&request, &grant.room.tenant)?;
+    Ok(Response::new(grant.message()))
 }
 
 fn status(edge: &NodeId, key: &StreamKey, error: &Error) -> Status {

@@ -12,7 +12,8 @@ use axum::{
     extract::{self, FromRequest, FromRequestParts, Request},
     http::request::Parts,
 };
-use longspan_api::{ErrorCode, RoomPath, TenantQuery};
+pub use longspan_api::moderation::MAX_IDENTITY;
+use longspan_api::{ErrorCode, RoomPath, TenantQuery, moderation};
 use longspan_proto::ids::{NameError, RoomName};
 use serde::de::DeserializeOwned;
 
@@ -20,8 +21,6 @@ use super::{App, Failure, auth::Call};
 
 /// The longest body, in bytes.
 pub const MAX_BODY: usize = 16 * 1_024;
-/// The longest identity, in bytes, as in users' tokens.
-pub const MAX_IDENTITY: usize = 256;
 
 /// A JSON body, whatever its content type. An empty one counts as `{}`, so that the error names the missing field.
 pub struct Body<T>(pub T);
@@ -93,19 +92,13 @@ pub fn within<T: PartialOrd + Display>(
     value: T,
     range: RangeInclusive<T>,
 ) -> Result<T, Failure> {
-    if range.contains(&value) {
-        return Ok(value);
-    }
-    let (min, max) = range.into_inner();
-    Err(Failure::bad(format!(
-        "{name} must be between {min} and {max}, not {value}"
-    )))
+    moderation::within(name, value, range).map_err(Failure::bad)
 }
 
 pub fn check_identity(identity: &str) -> Result<(), Failure> {
-    within("the length of identity", identity.len(), 1..=MAX_IDENTITY).map(drop)
+    moderation::check_identity(identity).map_err(Failure::bad)
 }
 
 pub fn seconds(name: &str, value: f64, min: Duration, max: Duration) -> Result<Duration, Failure> {
-    within(name, value, min.as_secs_f64()..=max.as_secs_f64()).map(Duration::from_secs_f64)
+    moderation::seconds(name, value, min, max).map_err(Failure::bad)
 }

@@ -7,6 +7,7 @@ use longspan_api::{
     Applied, BanRequest, CreateRoomRequest, EndRequest, Mode, PageQuery, ParticipantPath,
     ParticipantRequest, Participants, ParticipantsQuery, Permissions, PermissionsRequest,
     Restriction, Room, RoomPath, RoomStream, RoomStreamPath, TenantQuery, Transcoding,
+    moderation::YEAR,
 };
 use longspan_clock::unix_ms;
 use longspan_proto::{
@@ -27,8 +28,6 @@ use longspan_platform::rooms::{CLOSED_FOR, MAX_METADATA, Moderation, STOPPED_FOR
 use longspan_store::Author;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The longest ban, and the longest that a room stays closed.
-const YEAR: Duration = Duration::from_secs(366 * 24 * 3_600);
 /// In 2001. A lower start time was given in seconds.
 const EARLIEST_START_MS: u64 = 1_000_000_000_000;
 /// A room without users is forgotten after an hour.

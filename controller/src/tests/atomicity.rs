@@ -393,8 +393,8 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
     let trial = Trial::start(&entries, key_file.path(), "").await;
     let services = trial.world.controller.handle.services().unwrap();
     let mut kinds = services.leader().kinds_of(&audited);
-    // Their routes are among the others.
-    kinds.retain(|(kind, _)| !["database", "database mark", "deck"].contains(kind));
+    // Their routes are among the others. Nodes deliver room actions, whose faults are in `actions`.
+    kinds.retain(|(kind, _)| !["database", "database mark", "deck", "room action"].contains(kind));
     for (kind, is_covered) in kinds {
         assert_ne!(
             is_covered,

@@ -1,5 +1,6 @@
 //! The whole controller over real gRPC and HTTP, with mock nodes.
 
+mod actions;
 mod atomicity;
 mod changes;
 mod enrolment;

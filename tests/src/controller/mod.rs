@@ -159,6 +159,11 @@ impl Controller {
         self.state.lock().failed_claims.unwrap_or(0)
     }
 
+    /// The room actions that it has taken, with repetitions. It takes none while it [fails](Self::fail).
+    pub fn actions(&self) -> Vec<control::RoomAction> {
+        self.state.lock().actions.clone()
+    }
+
     /// Accepts claims again.
     pub fn recover(&self) {
         self.state.lock().failed_claims = None;
@@ -226,6 +231,7 @@ struct State {
     failed_claims: Option<usize>,
     /// Streams by room and name, with their publishers' identities.
     streams: HashMap<(String, String), (StreamState, String)>,
+    actions: Vec<control::RoomAction>,
     /// What each key opens.
     stream_keys: HashMap<String, StreamKeyReply>,
 }

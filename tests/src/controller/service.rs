@@ -5,11 +5,12 @@ use std::{net::SocketAddr, sync::Arc};
 use longspan_proto::{
     LEADER_METADATA,
     control::{
-        ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest,
-        FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring, PingReply, PingRequest,
-        RefreshKeysRequest, ReleaseReply, ReleaseRequest, RoomServiceReply, RoomServiceRequest,
-        StreamKeyReply, StreamKeyRequest, StreamState, ToNode, TranscodesReply, TranscodesRequest,
-        VerifyTokenReply, VerifyTokenRequest, nodes_server::Nodes,
+        ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest, Done,
+        FindRecordingsRequest, FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring,
+        PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, RoomActions,
+        RoomServiceReply, RoomServiceRequest, StreamKeyReply, StreamKeyRequest, StreamState,
+        ToNode, TranscodesReply, TranscodesRequest, VerifyTokenReply, VerifyTokenRequest,
+        nodes_server::Nodes,
     },
     ids::Generation,
 };
@@ -155,11 +156,13 @@ impl Nodes for Service {
         Err(Status::unimplemented("verify_token"))
     }
 
-    async fn record_actions(
-        &self,
-        _: Request<longspan_proto::control::RoomActions>,
-    ) -> Reply<longspan_proto::control::Done> {
-        Err(Status::unimplemented("record_actions"))
+    async fn record_actions(&self, request: Request<RoomActions>) -> Reply<Done> {
+        let mut state = self.state.lock();
+        if state.failed_claims.is_some() {
+            return Err(Status::unavailable("the store is down"));
+        }
+        state.actions.extend(request.into_inner().actions);
+        Ok(Response::new(Done::default()))
     }
 
     async fn ping(&self, _: Request<PingRequest>) -> Reply<PingReply> {

@@ -20,6 +20,7 @@ use longspan_store::{
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+pub(crate) use self::class::class_id;
 use self::class::{Attendance, Class, LIVE, PREFIX, Visitor};
 pub(crate) use self::collect::CURSOR;
 use crate::{Error, context::Context, erasures::Erasures, tenants::Tenants};

@@ -70,6 +70,14 @@ impl Erasures {
         Ok(pending.map(|(_, erasure)| erasure.scope.clone()).collect())
     }
 
+    /// The listed erasures that cover what a room had at this time (Unix ms), also the complete ones.
+    pub(crate) async fn since(&self, room: &RoomName, at_ms: u64) -> Result<Vec<Scope>, Error> {
+        let all = self.all.read().await?;
+        let own = all.of_tenant(Some(&room.tenant)).map(|(_, it)| &it.scope);
+        let covers = |it: &&Scope| at_ms < it.before_ms && it.message().covers_room(room);
+        Ok(own.filter(covers).cloned().collect())
+    }
+
     /// See [`ErasedRooms`].
     pub(crate) async fn erased_rooms(&self) -> Result<ErasedRooms, Error> {
         let (all, mut cut_offs) = (self.all.read().await?, BTreeMap::<String, u64>::new());

@@ -180,6 +180,11 @@ pub fn confirmation(state: &State, name: &RoomName) -> (control::Confirm, Vec<No
     (confirm, edges_of(state, name))
 }
 
+/// The revision in the rooms' states that are sent now.
+pub fn room_revision(state: &State) -> u64 {
+    state.store.wire_revision()
+}
+
 /// The edges that serve a room.
 pub fn edges_of(state: &State, name: &RoomName) -> Vec<NodeId> {
     let room = state.rooms.get(name);

@@ -163,6 +163,22 @@ pub struct Restriction {
     pub permissions: Permissions,
     /// When the permissions were changed.
     pub permissions_ms: u64,
+    /// Where the permissions for audio, video and messages come from.
+    #[serde(skip_serializing_if = "has_no_origin")]
+    pub origins: [Origin; 3],
+}
+
+/// Orders a permission against room actions that arrive late.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The revision of rooms' states just before a controller last withdrew it.
+    pub revision: u64,
+    /// The time of the last room action that withdrew it, or knowingly gave it back.
+    pub action_ms: u64,
+}
+
+fn has_no_origin(origins: &[Origin; 3]) -> bool {
+    *origins == [Origin::default(); 3]
 }
 
 impl Restriction {
