@@ -76,7 +76,9 @@ impl Services {
         let rooms = Rooms::new(&cx);
         let webhooks = Webhooks::new(&cx, &tenants, keys.secrets());
         let classes = Classes::new(&cx, &tenants, &erasures);
-        let recordings = Recordings::new(&cx, &tenants, &rooms, &webhooks, &classes, &board);
+        let recordings = Recordings::new(
+            &cx, &tenants, &erasures, &rooms, &webhooks, &classes, &board,
+        );
         Services {
             participants: Participants::new(&cx, &rooms),
             actions: Actions::new(&cx, &tenants, &erasures, &rooms, &classes),
@@ -140,6 +142,7 @@ impl Services {
             self.participants.count(),
             self.metering.run(),
             self.recordings.apply_retention(),
+            self.recordings.publish_rules(),
             self.decks.expire(),
             jobs.run(),
             webhooks::dispatch([self.logs.deliveries(), jobs.deliveries()]),

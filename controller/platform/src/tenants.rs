@@ -68,6 +68,11 @@ impl Tenants {
         Ok(all)
     }
 
+    /// Reports each change of a tenant.
+    pub(crate) fn changes(&self) -> tokio::sync::watch::Receiver<()> {
+        self.tenants.changes()
+    }
+
     /// One tenant, without its usage.
     pub async fn get(&self, tenant: &Tenant) -> Result<api::Tenant, Error> {
         let stored = self

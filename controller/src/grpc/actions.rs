@@ -2,7 +2,10 @@
 
 use longspan_core::state::query;
 use longspan_platform::Error;
-use longspan_proto::{control::RoomActions, ids::NodeId};
+use longspan_proto::{
+    control::{RoomActions, room_action::Change},
+    ids::NodeId,
+};
 use tonic::{Request, Status};
 
 use super::{Service, certificate, rejected, services};
@@ -32,6 +35,9 @@ impl Service {
                 _ if confined.as_ref().is_some_and(|own| *own != action.tenant) => Err(
                     Error::Refused("the edge is confined to another tenant".into()),
                 ),
+                Some(Change::StartRecording(_) | Change::StopRecording(_)) => {
+                    services.recordings.record_action(action).await
+                }
                 _ => services.actions.record(action).await,
             };
             match recorded {

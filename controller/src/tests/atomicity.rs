@@ -395,6 +395,8 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
     let mut kinds = services.leader().kinds_of(&audited);
     // Their routes are among the others. Nodes deliver room actions, whose faults are in `actions`.
     kinds.retain(|(kind, _)| !["database", "database mark", "deck", "room action"].contains(kind));
+    // Only edges cause it, in one transaction with its recording.
+    kinds.retain(|(kind, _)| *kind != "recording receipt");
     for (kind, is_covered) in kinds {
         assert_ne!(
             is_covered,

@@ -1,5 +1,5 @@
 //! The jobs that the controller assigns to this edge. It sends all of them each time, so a lost message or a new
-//! leader needs no special case. Without a controller they continue.
+//! leader needs no special case. Without a controller they continue, and the edge can start record jobs itself.
 
 use std::{
     collections::HashMap,
@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_proto::control::{
-    self, JobStatus, JobStatuses, Publication, StoredRecording, Witness, job::Task,
+    self, JobStatus, JobStatuses, Publication, RecorderReport, StoredRecording, Witness, job::Task,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -21,6 +21,10 @@ use tokio_util::{
 
 /// How long a recording is reported whose job was withdrawn before it was done.
 const ORPHAN_REPORTED: Duration = Duration::from_secs(3_600);
+/// What the ID of a job ends with until a controller assigns it.
+const UNASSIGNED: &str = "/unassigned";
+// limit: publications in one answer about jobs | node: none | Further unassigned recordings are reported when these are done
+const MAX_REPORTED: usize = 10_000;
 
 type Start = Box<dyn Fn(Job) -> Option<BoxFuture<'static, ()>> + Send + Sync>;
 
@@ -68,6 +72,38 @@ impl Jobs {
         self.running.lock().keys().any(|id| matches(id))
     }
 
+    /// What the edge reports besides its jobs.
+    pub fn abilities(&self) -> JobStatuses {
+        self.abilities.lock().clone()
+    }
+
+    /// Selects from the reports of the record jobs.
+    pub fn reports<T>(&self, select: impl Fn(&RecorderReport) -> Option<T>) -> Vec<T> {
+        let running = self.running.lock();
+        let selected = |job: &Running| job.status.lock().recorder.as_ref().and_then(&select);
+        running.values().filter_map(selected).collect()
+    }
+
+    /// Starts a record job, unless the recording has a job. It runs until it is done, or a controller sends a job for
+    /// that recording: a record job takes it over without a break.
+    pub fn record_unassigned(&self, report: RecorderReport, tasks: &TaskTracker) {
+        let (mut running, prefix) = (self.running.lock(), format!("{}/", report.id));
+        if running.keys().any(|id| id.starts_with(&prefix)) {
+            return;
+        }
+        let task = Task::Record(StoredRecording {
+            id: report.id.clone(),
+            tenant: report.tenant.clone(),
+            room: report.room.clone(),
+            started_ms: report.started_ms,
+            is_packed: true,
+            ..StoredRecording::default()
+        });
+        let id = format!("{}{UNASSIGNED}", report.id);
+        let job = self.spawn(&id, Some(task), Some(report), tasks);
+        running.insert(id, job);
+    }
+
     /// Makes these the edge's jobs, and returns their statuses.
     pub fn assign(
         &self,
@@ -87,16 +123,44 @@ impl Jobs {
                 });
                 continue;
             }
-            let job = match before.remove(&id) {
+            let unassigned = match &task {
+                Some(Task::Record(of) | Task::Delete(of)) => {
+                    before.remove(&format!("{}{UNASSIGNED}", of.id))
+                }
+                _ => None,
+            };
+            let job = match before
+                .remove(&id)
+                .or(unassigned.filter(|job| job.continues_as(task.as_ref())))
+            {
                 Some(job) => {
+                    let mut status = job.status.lock();
+                    status.id.clone_from(&id);
                     job.task.send_replace(task);
+                    drop(status);
                     job
                 }
-                None => self.spawn(&id, task, tasks),
+                None => self.spawn(&id, task, None, tasks),
             };
-            statuses.push(job.status.lock().clone());
+            statuses.push(job.status());
             running.insert(id, job);
         }
+        let mut unassigned = Vec::from_iter(before.extract_if(|id, _| id.ends_with(UNASSIGNED)));
+        unassigned.retain(|(_, job)| !job.status.lock().is_done);
+        // The newest may be in progress.
+        unassigned.sort_by(|a, b| b.0.cmp(&a.0));
+        let size = |status: &JobStatus| status.recorder.as_ref().map_or(0, |it| it.published.len());
+        let mut reported: usize = statuses.iter().map(size).sum();
+        statuses.extend(
+            unassigned
+                .iter()
+                .map(|(_, job)| job.status())
+                .take_while(|status| {
+                    reported += size(status);
+                    reported <= MAX_REPORTED
+                }),
+        );
+        running.extend(unassigned);
         if jobs.keeps_transcodes {
             running.extend(
                 before.extract_if(|_, job| matches!(*job.task.borrow(), Some(Task::Transcode(_)))),
@@ -118,14 +182,21 @@ impl Jobs {
                 .iter()
                 .map(|(recording, _)| recording.clone())
                 .collect(),
-            ..self.abilities.lock().clone()
+            ..self.abilities()
         }
     }
 
-    fn spawn(&self, id: &str, task: Option<Task>, tasks: &TaskTracker) -> Running {
+    fn spawn(
+        &self,
+        id: &str,
+        task: Option<Task>,
+        recorder: Option<RecorderReport>,
+        tasks: &TaskTracker,
+    ) -> Running {
         tracing::info!(job = id, "starting a job");
         let status = Arc::new(Mutex::new(JobStatus {
             id: id.into(),
+            recorder,
             ..JobStatus::default()
         }));
         let (sender, task) = watch::channel(task);
@@ -158,6 +229,25 @@ impl Jobs {
 }
 
 impl Running {
+    /// With its report only if the controller may have missed something.
+    fn status(&self) -> JobStatus {
+        let mut status = self.status.lock().clone();
+        status.recorder.take_if(|report| !report.was_cut_off);
+        if let Some(report) = &mut status.recorder {
+            report.is_assigned = !status.id.ends_with(UNASSIGNED);
+        }
+        status
+    }
+
+    fn continues_as(&self, task: Option<&Task>) -> bool {
+        match (&*self.task.borrow(), task) {
+            (Some(Task::Record(own)), Some(Task::Record(new))) => {
+                (&own.tenant, &own.room) == (&new.tenant, &new.room)
+            }
+            _ => false,
+        }
+    }
+
     fn unfinished_recording(&self) -> Option<StoredRecording> {
         match &*self.task.borrow() {
             Some(Task::Record(recording)) if !self.status.lock().is_done => Some(StoredRecording {
@@ -173,6 +263,26 @@ impl Job {
     /// What to do, as of now. None: this release does not know it.
     pub fn task(&self) -> Option<Task> {
         self.task.borrow().clone()
+    }
+
+    /// Whether it is a controller's. Only then does its task name the store.
+    pub fn is_assigned(&self) -> bool {
+        !self.status.lock().id.ends_with(UNASSIGNED)
+    }
+
+    /// Waits until it [is assigned](Job::is_assigned).
+    pub async fn assigned(&self) {
+        let mut task = self.task.clone();
+        while !self.is_assigned() {
+            if task.changed().await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
+    /// That of a record job.
+    pub fn report(&self) -> Option<RecorderReport> {
+        self.status.lock().recorder.clone()
     }
 
     /// Waits until the task matches.
@@ -201,5 +311,55 @@ impl Job {
             _ => {}
         }
         status.error = error;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_unassigned_job_is_reported_until_the_controller_takes_it_over_or_deletes_it() {
+        let (jobs, tasks) = (Jobs::default(), TaskTracker::new());
+        let (sender, started) = std::sync::mpsc::channel();
+        jobs.serve(move |job| sender.send(job).ok().and(None));
+        for id in ["a", "a", "b"] {
+            let report = RecorderReport {
+                id: id.into(),
+                was_cut_off: true,
+                ..RecorderReport::default()
+            };
+            jobs.record_unassigned(report, &tasks);
+        }
+        let assign = |all: Vec<(&str, Task)>| {
+            let all = all.into_iter().map(|(id, task)| control::Job {
+                id: id.into(),
+                task: Some(task),
+            });
+            let all = control::Jobs {
+                jobs: all.collect(),
+                keeps_transcodes: false,
+            };
+            let statuses = jobs.assign(all, &tasks, |_| Vec::new());
+            assert!(statuses.orphans.is_empty());
+            Vec::from_iter(
+                statuses
+                    .jobs
+                    .into_iter()
+                    .map(|it| Some(it.recorder?.is_assigned)),
+            )
+        };
+        assert_eq!(assign(Vec::new()), [Some(false); 2]);
+        let of = |id: &str| StoredRecording {
+            id: id.into(),
+            ..StoredRecording::default()
+        };
+        let both = vec![
+            ("a/record/1", Task::Record(of("a"))),
+            ("b/delete", Task::Delete(of("b"))),
+        ];
+        assert_eq!(assign(both), [Some(true), None]);
+        let started = Vec::from_iter(started.try_iter().map(|job| job.is_assigned()));
+        assert_eq!(started, [true, false, true]);
     }
 }

@@ -6,6 +6,7 @@ use longspan_api::LimitUsage;
 use longspan_core::state::{Conn, jobs::JobEdge, query};
 use longspan_proto::{
     control::{Job, Jobs, answer::Reply, job::Task, query::Request},
+    features::AUTONOMY,
     ids::NodeId,
 };
 use parking_lot::Mutex;
@@ -43,6 +44,8 @@ struct Queries {
     changed: Option<Instant>,
     asked: Option<Instant>,
     is_under_way: bool,
+    /// Since the last round.
+    has_answered: bool,
     silent_since: Option<Instant>,
 }
 
@@ -71,6 +74,19 @@ impl Board {
             self.wake();
             sleep(REPORT_CHECK).await;
         }
+    }
+
+    /// Whether the report of an edge that can start jobs by itself is up to date; with `is_strict`, whether it has come
+    /// since the last round. If not, the edge is asked in this one.
+    pub fn is_current(&self, id: &NodeId, is_strict: bool) -> bool {
+        let Contacts { edges, queries } = &mut *self.0.lock();
+        let (Some(edge), Some(queries)) = (edges.get(id), queries.get_mut(id)) else {
+            return false;
+        };
+        let is_current = !AUTONOMY.is_in(edge.info.features)
+            || (edge.is_present() && (queries.has_answered || !is_strict));
+        queries.asked.take_if(|_| !is_current);
+        is_current
     }
 
     /// Changes what is known, until the edges report again.
@@ -135,6 +151,7 @@ impl Board {
         is_new_leader: bool,
     ) {
         let Contacts { edges, queries } = &mut *self.0.lock();
+        queries.values_mut().for_each(|it| it.has_answered = false);
         for (id, edge) in edges {
             let jobs = wanted.remove(id).unwrap_or_default();
             edge.jobs = jobs
@@ -191,6 +208,7 @@ async fn ask(contacts: Arc<Mutex<Contacts>>, backbone: Backbone, id: NodeId, job
         if let Ok(Reply::Jobs(mut report)) = reply {
             report.jobs.sort_by(|a, b| a.id.cmp(&b.id));
             (edge.report, queries.silent_since) = (Some(report), None);
+            queries.has_answered = true;
         }
     }
 }

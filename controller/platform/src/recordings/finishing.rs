@@ -93,7 +93,10 @@ impl Recording {
             (it.events).retain(|event| event.kind != RoomEventType::RecordingUpdated);
             self.announce(facts, RoomEventType::RecordingUpdated);
         }
-        if is_done && self.is_complete() {
+        // A recorder that is not done would report them again.
+        let it = &self.progress;
+        let is_reported = it.outage.is_some() && it.recorders.iter().any(|it| !it.is_done);
+        if is_done && self.is_complete() && !is_reported {
             self.progress.published.clear();
         }
     }

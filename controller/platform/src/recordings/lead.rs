@@ -26,6 +26,8 @@ use crate::{
 
 /// The first event waits this long for the class to be known, in ms.
 const CLASS_WAIT_MS: u64 = 3_000;
+/// An edge with a controller starts no recording for a stream that is younger than this, in ms.
+const NEW_STREAM_MS: u64 = 2_000;
 /// Recordings that policies start at once.
 const STARTS: usize = 32;
 
@@ -106,16 +108,15 @@ impl Feature for Recordings {
         if let Err(why) = self.note_directories().await {
             tracing::debug!(%why, "cannot store the edges' directories");
         }
-        if self.policies.view()?.count(None) == 0 {
-            return Ok(false);
-        }
-        let published = |state: &State| Vec::from_iter(query::published_rooms(state).cloned());
-        let mut due = self.cx.backbone.inspect(published).await?;
+        let has_policies = self.policies.view()?.count(None) > 0;
+        let mut due = match has_policies {
+            true => self.due_by_policy().await?,
+            false => Vec::new(),
+        };
+        let unsettled = self.adopt_reported().await?;
         {
-            let (all, policies) = (self.all.view()?, self.policies.view()?);
-            due.retain(|room| {
-                policies::is_automatic(&policies, room) && !super::is_taken(&all, room)
-            });
+            let all = self.all.view()?;
+            due.retain(|room| !unsettled.contains(room) && !super::is_taken(&all, room));
         }
         let starts: Vec<_> = due
             .iter()
@@ -124,7 +125,7 @@ impl Feature for Recordings {
         stream::iter(starts)
             .for_each_concurrent(STARTS, |start| start)
             .await;
-        Ok(true)
+        Ok(has_policies)
     }
 
     fn plan(&self, working: &[(Arc<Recording>, Option<RoomActivity>)]) {
@@ -171,6 +172,9 @@ impl Feature for Recordings {
         self.all.save(tx, id, recording)?;
         self.rooms.update(tx, &recording.name(), |control| {
             match recording.progress.ended_ms {
+                // The one that the controller knew first continues.
+                0 if recording.progress.outage.is_some()
+                    && control.recording.as_ref().is_some_and(|other| other != id) => {}
                 0 => {
                     control.recording = Some(id.clone());
                     control.is_recording_interrupted = recording.progress.is_interrupted;
@@ -232,6 +236,34 @@ impl Feature for Recordings {
 }
 
 impl Recordings {
+    /// The edge of a stream that is not new may have started a recording itself, so its report is waited for.
+    async fn due_by_policy(&self) -> Result<Vec<RoomName>, Error> {
+        let published = |state: &State| Vec::from_iter(query::published_rooms(state).cloned());
+        let mut due = self.cx.backbone.inspect(published).await?;
+        {
+            let (all, policies) = (self.all.view()?, self.policies.view()?);
+            due.retain(|room| {
+                policies::is_automatic(&policies, room) && !super::is_taken(&all, room)
+            });
+        }
+        let (board, now_ms) = (self.board.clone(), unix_ms());
+        let checked = self.cx.backbone.inspect(move |state| {
+            due.retain(|room| {
+                let claims = query::room_activity(state, room).streams.into_values();
+                let oldest = claims.min_by_key(|claim| claim.claimed_ms);
+                oldest.is_some_and(|claim| {
+                    let has_jobs =
+                        query::job_processes(state).any(|(edge, _)| *edge == claim.origin);
+                    !has_jobs
+                        || board
+                            .is_current(&claim.origin, now_ms > claim.claimed_ms + NEW_STREAM_MS)
+                })
+            });
+            due
+        });
+        checked.await
+    }
+
     async fn start_successors(&self) -> Result<(), Error> {
         let mut displaced: Vec<_> = (self.all.view()?.find(WORKING))
             .filter(|(_, recording)| recording.progress.is_displaced)

@@ -2,7 +2,7 @@
 //!
 //! | from | event | to |
 //! |---|---|---|
-//! | `Recording` | the [`Class`] is over, a request, a new residency, [`MAX_MS`] | `Finishing` |
+//! | `Recording` | the [`Class`] is over, a request, a new residency, a second recording, [`MAX_MS`] | `Finishing` |
 //! | `Finishing` | the worker is done | `Stored` |
 //! | `Stored` | a late upload, a verification | `Finishing` |
 //! | any of these | a request, retention, an erasure | `Deleting` |
@@ -36,7 +36,9 @@ enum Class {
 impl Recording {
     /// Takes all steps that are due.
     pub fn advance(&mut self, facts: &Facts) {
-        if self.phase() == Phase::Recording {
+        if self.awaits_reports(facts.now_ms) {
+            return;
+        } else if self.phase() == Phase::Recording {
             self.follow_room(facts);
         } else if self.progress.blocks_policy || self.progress.is_displaced {
             let is_running = self.class(facts, false) == Class::Running;
@@ -89,6 +91,13 @@ impl Recording {
             }
             Class::Running if is_misplaced || now_ms >= self.started_ms + MAX_MS => {
                 self.progress.is_displaced = is_misplaced;
+                self.end(now_ms, now_ms)
+            }
+            // Both sides of a partition have recorded the room.
+            Class::Running
+                if self.progress.outage.is_some()
+                    && room.announced.as_ref().is_some_and(|id| *id != self.id) =>
+            {
                 self.end(now_ms, now_ms)
             }
             Class::Running => {}

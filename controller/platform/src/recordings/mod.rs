@@ -3,10 +3,12 @@
 //! * [`recording`]: what is stored; `lifecycle`: its phases; `recorders`, `finishing`: the work in them; `tasks`: its jobs.
 //! * `lead`: drives these, and sends the events; `retention`: its end.
 //! * `publications`: what it must have. `moving`: to another store. `recovery`: after a restore.
+//! * `rules`: what edges need without a controller. `adoption`, `outage`: what they have done meanwhile.
 //! * `policies`, `stores`: settings. `directories`: which edge has the only copy.
 //! * `links`: what replays are requested with. `view`: for the operator API.
 //! * `exporting`: as one file. `deck`, `decks`: slides, which share the stores.
 
+mod adoption;
 mod deck;
 mod decks;
 mod directories;
@@ -16,12 +18,14 @@ mod lead;
 mod lifecycle;
 mod links;
 mod moving;
+mod outage;
 mod policies;
 mod publications;
 mod recorders;
 pub mod recording;
 mod recovery;
 mod retention;
+mod rules;
 mod stores;
 mod tasks;
 #[cfg(test)]
@@ -46,6 +50,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use self::{
+    adoption::Receipt,
     deck::Deck,
     directories::Directory,
     recording::{Facts, Progress, Recording},
@@ -56,6 +61,7 @@ use crate::{
     Error,
     classes::Classes,
     context::Context,
+    erasures::Erasures,
     jobs::{Board, Feature, WORKING, placement::explain},
     rooms::Rooms,
     secrets::random,
@@ -77,6 +83,7 @@ const AUDITED: usize = 10_000;
 pub struct Recordings {
     cx: Context,
     tenants: Tenants,
+    erasures: Erasures,
     rooms: Rooms,
     webhooks: Webhooks,
     classes: Classes,
@@ -86,6 +93,7 @@ pub struct Recordings {
     stores: Collection<Store>,
     directories: Collection<Directory>,
     decks: Collection<Deck>,
+    receipts: Collection<Receipt>,
     /// The edges on which exports start in this round, by recording.
     next_exports: Arc<Mutex<BTreeMap<String, NodeId>>>,
 }
@@ -110,6 +118,7 @@ impl Recordings {
     pub(crate) fn new(
         cx: &Context,
         tenants: &Tenants,
+        erasures: &Erasures,
         rooms: &Rooms,
         webhooks: &Webhooks,
         classes: &Classes,
@@ -132,6 +141,7 @@ impl Recordings {
         Recordings {
             cx: cx.clone(),
             tenants: tenants.clone(),
+            erasures: erasures.clone(),
             rooms: rooms.clone(),
             webhooks: webhooks.clone(),
             board: board.clone(),
@@ -141,6 +151,7 @@ impl Recordings {
             stores: cx.leader.collection(),
             directories: cx.leader.collection(),
             decks: cx.leader.collection(),
+            receipts: cx.leader.collection(),
             next_exports: Arc::default(),
         }
     }

@@ -21,7 +21,7 @@ impl Published {
         self.publication.end_ms > 0 && !self.is_reported
     }
 
-    fn is(&self, stream: &str, generation: u64) -> bool {
+    pub(super) fn is(&self, stream: &str, generation: u64) -> bool {
         self.publication.generation == generation && self.publication.stream == stream
     }
 }

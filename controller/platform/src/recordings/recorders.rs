@@ -10,7 +10,7 @@ use crate::jobs::placement::{Edge, Edges, choose};
 /// Edges that record at once.
 const COPIES: usize = 2;
 /// The edges that one recording may use up.
-const MAX_RECORDERS: usize = 32;
+pub(super) const MAX_RECORDERS: usize = 32;
 /// A recorder replaces another one after this time, by which it has caught up.
 const SETTLED_MS: u64 = 3_000;
 

@@ -1,6 +1,6 @@
 //! A recording as it is stored, and its phase. Pure. Times are Unix ms; 0: not yet.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::jobs::WORKING;
 use longspan_api::{RecordingState, RoomEventType};
@@ -221,6 +221,19 @@ pub struct Progress {
     /// Its export, if one was requested.
     #[serde(skip_serializing_if = "is_default")]
     pub export: Option<Export>,
+    /// Edges have recorded some of it without a controller.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outage: Option<Outage>,
+}
+
+/// What is known of the time without a controller.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Outage {
+    /// If an edge has started it: until when it takes no step.
+    pub awaited_until_ms: u64,
+    /// The recorders that have reported, and whether each has followed the room all the time.
+    pub reports: BTreeMap<NodeId, bool>,
 }
 
 /// A recording as one MP4 file.
@@ -367,7 +380,16 @@ impl Recording {
     /// Whether it is ready, and has all that was published.
     pub fn is_complete(&self) -> bool {
         let it = &self.progress;
-        self.state() == RecordingState::Ready && it.gaps == 0 && !it.has_unchecked
+        self.state() == RecordingState::Ready
+            && it.gaps == 0
+            && !it.has_unchecked
+            && !self.was_unobserved()
+    }
+
+    /// Whether something may have been published of which neither a controller nor a recorder knows.
+    pub fn was_unobserved(&self) -> bool {
+        let outage = self.progress.outage.as_ref();
+        outage.is_some_and(|outage| outage.reports.values().all(|is_whole| !is_whole))
     }
 
     /// Its export, while that waits or runs.

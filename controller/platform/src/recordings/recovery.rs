@@ -28,7 +28,7 @@ const ADOPTED_MS: u64 = 2 * MAX_MS;
 const CONCURRENT: usize = 8;
 
 /// When a recording was created, Unix ms; none if this is no ID of one.
-fn created_ms(id: &str) -> Option<u64> {
+pub(super) fn created_ms(id: &str) -> Option<u64> {
     NodeId::new(id).ok()?;
     u64::from_str_radix(id.strip_prefix(PREFIX)?.get(..11)?, 16).ok()
 }

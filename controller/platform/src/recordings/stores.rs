@@ -1,6 +1,9 @@
 //! The buckets that recordings are kept in.
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use http::Uri;
 use longspan_api::{RecordingStore, RecordingStoreRequest, TestedRecordingStore};
@@ -180,6 +183,18 @@ pub(super) fn choose<'a>(
         }
         store => Ok(store.copied()),
     }
+}
+
+/// The countries of each tenant's own stores, and under none those of the common ones.
+pub(super) fn countries(all: &Table<Store>) -> BTreeMap<Option<&str>, BTreeSet<String>> {
+    let mut countries = BTreeMap::<_, BTreeSet<_>>::new();
+    for (_, store) in all.all().filter(|(_, store)| !store.is_retired) {
+        let own = countries
+            .entry(store.settings.tenant.as_deref())
+            .or_default();
+        own.insert(store.settings.country.clone());
+    }
+    countries
 }
 
 /// The bucket of a recording's store: none for a directory. The error says why it cannot be used.
