@@ -8,7 +8,7 @@ use longspan_proto::{
 };
 use prost::Message;
 
-use super::{Journal, event_cost, session_id};
+use super::{Journal, backlog::Backlog, event_cost, session_id};
 use crate::state_machine::MAX_ROOM;
 
 /// The first byte.
@@ -23,7 +23,7 @@ impl Journal {
             attendees: self.attendees.values().cloned().collect(),
             sessions: self.sessions.values().cloned().collect(),
             erased_ms: self.erased_ms,
-            waiting: Vec::new(),
+            waiting: self.backlog.stored(),
         };
         out.put_u8(VERSION);
         out.prefixed(&journal.encode_to_vec());
@@ -50,6 +50,7 @@ impl Journal {
             started_ms: status.started_ms,
             changed_ms: status.changed_ms,
             erased_ms: stored.erased_ms,
+            backlog: Backlog::restore(status.backlog, stored.waiting),
             event_bytes: stored.events.iter().map(event_cost).sum(),
             events: stored.events.into(),
             sessions: sessions.map(|it| (session_id(&it.id), it)).collect(),

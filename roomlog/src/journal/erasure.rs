@@ -3,12 +3,15 @@
 //! The journal itself stays until it expires, so that edges' reports continue and late ones restore nothing. A
 //! participant's events stay without their names, because webhooks' cursors count on consecutive numbers.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use longspan_proto::{
     control::{Attendee, Erasure, RoomEvent},
     erasure::MARGIN_MS,
+    ids::SessionId,
 };
 
-use super::{Journal, Subject, event_cost, session_id, subject_of};
+use super::{Journal, Subject, event_cost, session_id, subject, subject_of};
 
 /// What events have in place of an erased identity, and of the streams that were named for it.
 const ERASED: &str = "(erased)";
@@ -22,7 +25,12 @@ impl Journal {
                 .filter(|event| self.is_erased_event(erasure, event))
                 .count(),
         };
-        events + self.erasable_attendees(erasure).count()
+        let waiting = self
+            .backlog
+            .events
+            .iter()
+            .filter(|(_, event)| is_erased(erasure, event));
+        events + waiting.count() + self.erasable_attendees(erasure).count()
     }
 
     /// Whether a participant is connected.
@@ -32,6 +40,9 @@ impl Journal {
     }
 
     pub(crate) fn erase(&mut self, erasure: &Erasure) {
+        self.backlog.edit(|events| {
+            erase_visits(erasure, events.iter_mut().map(|(id, event)| (*id, event)));
+        });
         match erasure.identity.is_empty() {
             true => self.remove_events(erasure),
             false => self.anonymise_events(erasure),
@@ -94,11 +105,25 @@ impl Journal {
         erased.map(|(subject, _)| subject)
     }
 
+    /// Whether the end of its visit waits in the backlog.
+    fn is_leaving(&self, attendee: &Attendee) -> bool {
+        let own = [
+            subject_of(&attendee.stream, &attendee.identity),
+            Subject::default(),
+        ];
+        attendee.sessions.iter().all(|id| {
+            let mut waiting = self.backlog.events.iter();
+            waiting.any(|(of, event)| {
+                *of == session_id(id) && event.ends && own.contains(&subject(event))
+            })
+        })
+    }
+
     /// Puts back the last visit of an attendee that was taken out, as far as it is after the cut-off.
     fn erase_attendee(&mut self, erasure: &Erasure, mut attendee: Attendee) {
         let is_present = !attendee.sessions.is_empty();
         // An erased room was ended first, so an earlier session is only waiting for its edge's report.
-        let continues = is_present && !erasure.identity.is_empty();
+        let continues = is_present && !erasure.identity.is_empty() && !self.is_leaving(&attendee);
         if attendee.joined_ms < erasure.before_ms && !continues {
             for id in &attendee.sessions {
                 if let Some(session) = self.sessions.get_mut(&session_id(id)) {
@@ -114,5 +139,39 @@ impl Journal {
             false => attendee.total_ms = attendee.left_ms.saturating_sub(attendee.joined_ms),
         }
         self.put_attendee(attendee);
+    }
+}
+
+/// Whether this is a join or start that an erasure covers.
+pub(super) fn is_erased(erasure: &Erasure, event: &RoomEvent) -> bool {
+    !event.ends && event.at_ms < erasure.before_ms && erasure.covers_identity(&event.identity)
+}
+
+/// Blanks the erased visits among events that have no numbers yet. A participant who is still there joins at the cut-off.
+pub(super) fn erase_visits<'a>(
+    erasure: &Erasure,
+    events: impl Iterator<Item = (SessionId, &'a mut RoomEvent)>,
+) {
+    let mut open = BTreeMap::<SessionId, BTreeMap<Subject, VecDeque<&mut RoomEvent>>>::new();
+    for (id, event) in events {
+        let (joins, subject) = (open.entry(id).or_default(), subject(event));
+        if !event.ends {
+            joins.entry(subject).or_default().push_back(event);
+        } else if subject == Subject::default() {
+            let all = std::mem::take(joins).into_values().flatten();
+            all.filter(|join| is_erased(erasure, join))
+                .for_each(|join| *join = RoomEvent::default());
+        } else if let Some(join) = joins.get_mut(&subject).and_then(VecDeque::pop_front)
+            && is_erased(erasure, join)
+        {
+            (*join, *event) = (RoomEvent::default(), RoomEvent::default());
+        }
+    }
+    let running = open.into_values().flat_map(BTreeMap::into_values).flatten();
+    for join in running.filter(|join| is_erased(erasure, join)) {
+        match erasure.identity.is_empty() {
+            true => *join = RoomEvent::default(),
+            false => join.at_ms = erasure.before_ms,
+        }
     }
 }

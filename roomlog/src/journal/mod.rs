@@ -4,6 +4,7 @@
 //! Edges report their own joins and leaves ([`Reporter`]). An identity or stream at several edges begins with the first
 //! and ends with the last.
 
+mod backlog;
 mod encoding;
 mod erasure;
 mod reporter;
@@ -25,6 +26,7 @@ use longspan_proto::{
     wire::room::Answer,
 };
 
+use self::backlog::Backlog;
 pub use self::reporter::Reporter;
 use crate::Refusal;
 
@@ -67,6 +69,7 @@ pub struct Journal {
     sessions: BTreeMap<SessionId, EdgeSession>,
     /// Reports of joins before this time are ignored: the room was erased.
     erased_ms: u64,
+    backlog: Backlog,
 }
 
 impl Journal {
@@ -103,7 +106,20 @@ impl Journal {
             }
             Change::End(end) => {
                 if end.last_seq == self.last_seq && self.is_empty() {
-                    self.end(now_ms, now_ms, &end.reason);
+                    let at_ms = match end.at_ms {
+                        0 => now_ms,
+                        at_ms => at_ms.max(self.latest_ms()).min(now_ms),
+                    };
+                    self.end(now_ms, at_ms, &end.reason);
+                }
+            }
+            Change::Merge(rules) => {
+                if self
+                    .backlog
+                    .status
+                    .is_some_and(|status| status.last_late_ms == rules.last_late_ms)
+                {
+                    self.merge(now_ms, rules);
                 }
             }
             Change::Delivered(WebhookCursor { webhook, seq }) => {
@@ -115,7 +131,7 @@ impl Journal {
                 self.cursors.retain(|_, seq| *seq > self.settled);
             }
             // The state machine removes the journal.
-            Change::Expire(_) | Change::Evict(_) | Change::Merge(_) => {}
+            Change::Expire(_) | Change::Evict(_) => {}
         }
         None
     }
@@ -130,8 +146,9 @@ impl Journal {
             return refusal.answer(id, 0);
         }
         let held = self.sessions.get(&id).map_or(0, |session| session.held);
-        if !(1..=held + 1).contains(&report.first) {
-            self.lose(now_ms, id);
+        match (1..=held + 1).contains(&report.first) {
+            true => self.revive(id),
+            false => self.lose(now_ms, id),
         }
         let Some(session) = self.sessions.get_mut(&id).filter(|it| !it.is_lost) else {
             return Refusal::SessionExpired.answer(id, held);
@@ -139,13 +156,18 @@ impl Journal {
         let known = (held + 1 - report.first) as usize;
         session.held += report.events.len().saturating_sub(known) as u64;
         session.used_ms = now_ms;
-        let version = session.held;
-        for mut event in report.events.into_iter().skip(known) {
+        session.can_wait |= report.delay_ms.is_some();
+        let (version, delay_ms) = (session.held, report.delay_ms.unwrap_or(0));
+        let new = report.events.into_iter().skip(known);
+        for mut event in new.filter(|event| subject(event) != Subject::default()) {
             event.at_ms = event.at_ms.min(now_ms);
-            match event.ends {
-                false => self.begin(now_ms, id, event),
-                true => self.leave(now_ms, id, &subject(&event), event.at_ms, &event.reason),
+            match self.must_wait(now_ms, report.delay_ms) {
+                true => self.defer(now_ms, id, event, delay_ms),
+                false => self.apply_event(now_ms, id, event),
             }
+        }
+        if report.closed_ms > 0 {
+            self.defer_loss(now_ms, id, report.closed_ms.min(now_ms), delay_ms);
         }
         Answer::RosterHeld {
             session: id,
@@ -153,9 +175,19 @@ impl Journal {
         }
     }
 
+    fn apply_event(&mut self, now_ms: u64, id: SessionId, event: RoomEvent) {
+        match event.ends {
+            false => self.begin(now_ms, id, event),
+            true => self.leave(now_ms, id, &subject(&event), event.at_ms, &event.reason),
+        }
+    }
+
     fn open_session(&mut self, id: SessionId, edge: String) -> Result<(), Refusal> {
         if self.sessions.len() >= MAX_SESSIONS {
-            let unused = self.sessions.iter().filter(|(_, it)| it.present == 0);
+            let unused = self
+                .sessions
+                .iter()
+                .filter(|(id, it)| it.present == 0 && !self.backlog.sessions.contains(*id));
             let oldest = unused.min_by_key(|(_, it)| it.used_ms).map(|(id, _)| *id);
             self.sessions.remove(&oldest.ok_or(Refusal::Full {
                 what: "edges",
@@ -174,7 +206,7 @@ impl Journal {
     /// A participant has joined, or a stream has started, at one edge.
     fn begin(&mut self, now_ms: u64, id: SessionId, mut event: RoomEvent) {
         let (subject, ended_ms) = (subject(&event), std::mem::take(&mut event.ended_ms));
-        if subject == Subject::default() || event.at_ms < self.erased_ms {
+        if event.at_ms < self.erased_ms {
             return;
         }
         // The room was ended and reopened before a controller saw it empty.
@@ -285,10 +317,17 @@ impl Journal {
     }
 
     fn lose(&mut self, now_ms: u64, id: SessionId) {
-        if let Some(session) = self.sessions.get_mut(&id) {
+        if let Some(session) = self
+            .sessions
+            .get_mut(&id)
+            .filter(|session| !session.is_lost)
+        {
             session.is_lost = true;
             let heard_ms = now_ms.saturating_sub(EDGE_TIMEOUT.as_millis() as u64);
-            self.leave_all(now_ms, |it| it == id, heard_ms, "edge_lost");
+            match session.can_wait || self.backlog.is_open() {
+                true => self.defer_loss(now_ms, id, heard_ms, 0),
+                false => self.leave_all(now_ms, |it| it == id, heard_ms, "edge_lost"),
+            }
         }
     }
 
@@ -310,7 +349,15 @@ impl Journal {
         event.seq = self.last_seq;
         event.class_ms = self.events.back().map_or(0, |last| last.class_ms);
         if !event.ends && subject(&event) == Subject::default() {
-            event.class_ms = event.at_ms.max(event.class_ms + 1);
+            // A class from a backlog may be older than the one before it.
+            let is_free = self.backlog.is_open()
+                && self
+                    .events
+                    .iter()
+                    .all(|other| other.class_ms != event.at_ms);
+            event.class_ms = event
+                .at_ms
+                .max(if is_free { 1 } else { event.class_ms + 1 });
         }
         self.event_bytes += event_cost(&event);
         self.events.push_back(event);
@@ -321,14 +368,16 @@ impl Journal {
         }
     }
 
-    /// Whether there are neither participants nor streams.
+    /// Whether there are neither participants, streams nor waiting events.
     pub fn is_empty(&self) -> bool {
-        self.edges().next().is_none()
+        self.edges().next().is_none() && !self.backlog.is_open()
     }
 
-    /// The sessions of the edges with participants or streams, and the number of events held of each.
+    /// The sessions of the edges that may have participants or streams, and the number of events held of each.
     pub fn edges(&self) -> impl Iterator<Item = (SessionId, u64)> {
-        let present = self.sessions.iter().filter(|(_, it)| it.present > 0);
+        let present = self.sessions.iter().filter(|(id, it)| {
+            !it.is_lost && (it.present > 0 || self.backlog.sessions.contains(*id))
+        });
         present.map(|(id, it)| (*id, it.held))
     }
 
@@ -338,14 +387,17 @@ impl Journal {
         session.map_or(0, |it| it.held)
     }
 
-    /// Whether a controller has to deliver events, or to decide whether the room has ended.
+    /// Whether a controller has to merge or deliver events, or to decide whether the room has ended.
     pub fn is_pending(&self) -> bool {
-        self.settled < self.last_seq || (self.started_ms > 0 && self.is_empty())
+        self.settled < self.last_seq
+            || self.backlog.is_open()
+            || (self.started_ms > 0 && self.is_empty())
     }
 
     /// Whether it is to be removed at this time.
     pub fn has_expired(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.changed_ms) >= RETENTION.as_millis() as u64 && self.is_empty()
+        now_ms.saturating_sub(self.changed_ms) >= RETENTION.as_millis() as u64
+            && self.edges().next().is_none()
     }
 
     /// The journal with the lowest rank is removed when its group's are too large: the oldest of those that are
@@ -364,7 +416,10 @@ impl Journal {
 
     /// The memory that it takes, in bytes. An estimate that is the same at every member.
     pub fn cost(&self) -> usize {
-        self.event_bytes + self.attendee_bytes + (self.sessions.len() + 4) * FIXED_COST
+        self.backlog.bytes
+            + self.event_bytes
+            + self.attendee_bytes
+            + (self.sessions.len() + 4) * FIXED_COST
     }
 
     /// Everything but its events, attendees and sessions.
@@ -383,7 +438,7 @@ impl Journal {
             changed_ms: self.changed_ms,
             is_empty: self.is_empty(),
             class_seq: 0,
-            backlog: None,
+            backlog: self.backlog.status,
         }
     }
 
@@ -394,7 +449,7 @@ impl Journal {
         };
         let first = self
             .events
-            .partition_point(|event| event.class_ms < last.class_ms);
+            .partition_point(|event| event.class_ms != last.class_ms);
         self.events.get(first).unwrap_or(last).seq
     }
 

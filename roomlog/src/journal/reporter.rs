@@ -6,13 +6,17 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use longspan_proto::{
-    control::{EventReport, RoomEvent},
+    control::{Erasure, EventReport, RoomEvent, StoredEvents},
     ids::{NodeId, SessionId},
     wire::room::{Answer, MAX_REPORT, Request},
 };
 use prost::Message;
 
-use super::{Subject, subject};
+use super::{
+    EDGE_TIMEOUT, Subject,
+    erasure::{erase_visits, is_erased},
+    session_id, subject,
+};
 use crate::Refusal;
 
 /// Events that wait for the leader. Beyond this only who is present is kept: twice the members that an edge admits.
@@ -32,6 +36,10 @@ pub struct Reporter {
     queue: VecDeque<RoomEvent>,
     /// A heartbeat's answer was unexpected. A report's goes through the log, so it is never stale.
     is_unsure: bool,
+    /// When the process that had these events ended; 0: it is this one.
+    closed_ms: u64,
+    /// That process reached the journal until its end, so the journal's own time for its loss is right.
+    was_heard: bool,
 }
 
 impl Reporter {
@@ -44,7 +52,67 @@ impl Reporter {
             present: BTreeMap::new(),
             queue: VecDeque::new(),
             is_unsure: false,
+            closed_ms: 0,
+            was_heard: false,
         }
+    }
+
+    /// Continues the reports of an earlier process. Those who were present leave at the time of its last file.
+    pub fn restore(edge: NodeId, stored: StoredEvents) -> Reporter {
+        let report = stored.report.unwrap_or_default();
+        let mut reporter = Reporter {
+            held: report.first.saturating_sub(1),
+            queue: report.events.into(),
+            closed_ms: report.closed_ms.max(1),
+            was_heard: report.closed_ms.saturating_sub(stored.answered_ms)
+                < EDGE_TIMEOUT.as_millis() as u64,
+            ..Reporter::new(edge, session_id(&report.session))
+        };
+        for event in stored.present {
+            track(&mut reporter.present, event);
+        }
+        reporter
+    }
+
+    /// What [`restore`](Self::restore) needs if the process ends now. The caller adds the room and `answered_ms`.
+    pub fn stored(&self, now_ms: u64) -> StoredEvents {
+        let closed_ms = if self.closed_ms > 0 {
+            self.closed_ms
+        } else {
+            now_ms
+        };
+        StoredEvents {
+            report: Some(self.report(self.queue.iter().cloned().collect(), closed_ms)),
+            present: self.present.values().flatten().cloned().collect(),
+            ..StoredEvents::default()
+        }
+    }
+
+    /// Erases visits. Their events stay as blanks, because the journal may have counted them.
+    pub fn erase(&mut self, erasure: &Erasure) {
+        let (session, is_closed) = (self.session, self.closed_ms > 0);
+        let mut close = is_closed.then(|| RoomEvent {
+            ends: true,
+            ..RoomEvent::default()
+        });
+        let events = self.queue.iter_mut().chain(close.as_mut());
+        erase_visits(erasure, events.map(|event| (session, event)));
+        // The journal erases the reported joins itself, but a new session would repeat them.
+        for (of, joins) in &mut self.present {
+            let has_left = || {
+                self.queue
+                    .iter()
+                    .any(|event| event.ends && subject(event) == *of)
+            };
+            joins.retain_mut(|join| {
+                if !is_erased(erasure, join) {
+                    return true;
+                }
+                join.at_ms = erasure.before_ms;
+                !is_closed && !erasure.identity.is_empty() && !has_left()
+            });
+        }
+        self.present.retain(|_, joins| !joins.is_empty());
     }
 
     /// Queues an event.
@@ -78,7 +146,7 @@ impl Reporter {
 
     /// Whether the next request is more than a heartbeat.
     pub fn has_report(&self) -> bool {
-        self.is_unsure || !self.queue.is_empty()
+        self.is_unsure || !self.queue.is_empty() || (self.closed_ms > 0 && !self.is_finished())
     }
 
     /// Whether nobody is present, and everything is reported.
@@ -97,13 +165,23 @@ impl Reporter {
             bytes += event.encoded_len();
             bytes <= MAX_REPORT / 2
         });
-        Request::Events(EventReport {
-            session: session.0.to_vec().into(),
+        let closed_ms = if self.queue.is_empty() {
+            self.closed_ms
+        } else {
+            0
+        };
+        Request::Events(self.report(fitting.cloned().collect(), closed_ms))
+    }
+
+    fn report(&self, events: Vec<RoomEvent>, closed_ms: u64) -> EventReport {
+        EventReport {
+            session: self.session.0.to_vec().into(),
             edge: self.edge.to_string(),
             first: self.held + 1,
-            events: fitting.cloned().collect(),
-            ..EventReport::default()
-        })
+            events,
+            delay_ms: None,
+            closed_ms,
+        }
     }
 
     /// Takes the leader's answer.
@@ -111,12 +189,18 @@ impl Reporter {
         match answer {
             Answer::RosterHeld { session, version } if *session == self.session => {
                 self.is_unsure = *version < self.held;
+                if self.closed_ms > 0 && self.queue.is_empty() {
+                    self.present.clear();
+                }
                 self.acknowledge(*version);
             }
             Answer::Refused {
                 session, n, slug, ..
             } if *session == self.session && slug == Refusal::SessionExpired.slug() => {
                 self.acknowledge(*n);
+                if self.was_heard {
+                    self.present.clear();
+                }
                 self.restart();
             }
             _ => {}
@@ -144,6 +228,9 @@ impl Reporter {
 /// A stream has two publishers while one replaces the other.
 fn track(present: &mut BTreeMap<Subject, Vec<RoomEvent>>, event: RoomEvent) {
     let subject = subject(&event);
+    if subject == Subject::default() {
+        return;
+    }
     if !event.ends {
         return present.entry(subject).or_default().push(event);
     }

@@ -1,11 +1,13 @@
 //! A seeded simulation of edges, two groups and a controller, and single cases. Raft has its own simulations, so a group
 //! is one state machine here, which is replaced by its snapshot now and then.
 
+mod backlog;
+
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use longspan_proto::{
-    control::RoomEnd,
+    control::{BacklogMerge, RoomEnd},
     ids::{NodeId, Tenant},
     wire::{
         room::Request,
@@ -49,6 +51,8 @@ fn event(identity: &str, ends: bool, at_ms: u64) -> RoomEvent {
 struct Group {
     machine: StateMachine,
     now_ms: u64,
+    /// What edges say in their reports.
+    delay_ms: Option<u64>,
 }
 
 impl Group {
@@ -56,6 +60,7 @@ impl Group {
         Group {
             machine: StateMachine::new(Limits::default()),
             now_ms: 1_000,
+            delay_ms: None,
         }
     }
 
@@ -77,7 +82,11 @@ impl Group {
         let mut bytes = BytesMut::new();
         request.encode(&mut bytes);
         match Request::decode(bytes.freeze()).unwrap() {
-            Request::Events(report) => self.change(Change::Report(report)).unwrap(),
+            Request::Events(report) => {
+                let delay_ms = self.delay_ms;
+                self.change(Change::Report(EventReport { delay_ms, ..report }))
+                    .unwrap()
+            }
             Request::Heartbeat { session } => {
                 let journal = self.machine.journal(&room());
                 let version = journal.map_or(0, |it| it.held(session));
@@ -105,6 +114,18 @@ impl Group {
                 ..EdgeSession::default()
             }));
         }
+    }
+
+    fn merge(&mut self, rules: BacklogMerge) {
+        let status = self
+            .machine
+            .journal(&room())
+            .and_then(|journal| journal.backlog.status);
+        let last_late_ms = status.unwrap_or_default().last_late_ms;
+        self.change(Change::Merge(BacklogMerge {
+            last_late_ms,
+            ..rules
+        }));
     }
 
     fn restore(&mut self) {
@@ -221,6 +242,10 @@ impl World {
 
     /// What a controller does. It may die before it commits the cursor.
     fn deliver(&mut self, count: usize, commits: bool) {
+        self.group.merge(BacklogMerge {
+            empty_ms: 300,
+            ..BacklogMerge::default()
+        });
         let Some(journal) = self.group.machine.journal(&room()) else {
             return;
         };
@@ -295,6 +320,8 @@ fn every_event_arrives_in_order_under_faults() {
             last_number: 3,
         };
         for _ in 0..STEPS {
+            // With odd seeds events may wait, and some reports are late.
+            world.group.delay_ms = (seed % 2 == 1).then(|| world.rng.random_range(0..2));
             world.step();
         }
         world.check();
