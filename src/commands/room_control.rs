@@ -15,7 +15,7 @@ use super::{
 /// Create a room with settings, or reopen one that has ended
 ///
 /// Rooms also open when somebody joins. For an open room, this replaces the metadata, the participant limit,
-/// the start time, --end-when-empty, --p2p and --transcoding.
+/// the start time, the home, --end-when-empty, --p2p and --transcoding.
 #[derive(Debug, Args)]
 pub struct Create {
     #[command(flatten)]
@@ -41,6 +41,9 @@ pub struct Create {
     /// Begin without the messages and state of earlier classes [default: the tenant's setting]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     start_empty: Option<bool>,
+    /// The region that gets its message log now, unless it has one [default: the tenant's home]
+    #[arg(long, value_name = "REGION")]
+    home: Option<String>,
     #[command(flatten)]
     audit: Audit,
     #[command(flatten)]
@@ -70,6 +73,7 @@ pub async fn create(options: Create, context: &Context) -> Outcome {
         p2p: options.p2p,
         transcoding: options.transcoding.as_deref().map(Into::into),
         start_empty: options.start_empty,
+        home: options.home,
         policy: options.policy.settings(),
         reason: options.audit.reason,
         owner: options.audit.owner.name(),

@@ -170,6 +170,7 @@ fn show(room: Room) -> String {
         "Room" => room.room,
         "Tenant" => room.tenant,
         "State" => state(settings),
+        "Home" => settings.home,
         "Starts" => settings.starts_ms.map(output::utc_time),
         "Last ended" => settings.ended_ms.map(output::utc_time),
         "Closed until" => settings.closed_until_ms.map(output::utc_time),

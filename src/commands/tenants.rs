@@ -23,7 +23,7 @@ pub enum Verb {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Change a tenant's quotas or default room policy
+    /// Change a tenant's quotas, home or default room policy
     ///
     /// Settings that you omit keep their values. A quota refuses new sessions, and ends none.
     Set {
@@ -61,6 +61,9 @@ pub struct Settings {
     /// Create its rooms without the messages and state of earlier classes
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     start_empty: Option<bool>,
+    /// The region that gets the message logs of its rooms, so that they work while it is cut off; "" removes it
+    #[arg(long, value_name = "REGION")]
+    home: Option<String>,
     /// Maximum number of rooms in use
     #[arg(long, value_name = "N", help_heading = "Quotas")]
     rooms: Option<u32>,
@@ -105,6 +108,7 @@ impl Settings {
             }),
             policy: self.policy.settings(),
             start_empty: self.start_empty,
+            home: self.home,
             reason: self.audit.reason,
             owner: self.audit.owner.name(),
             ..TenantRequest::default()
@@ -135,7 +139,10 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 dry_run,
                 ..settings.request()
             };
-            let sets = body.quotas.is_some() || body.policy.is_some() || body.start_empty.is_some();
+            let sets = body.quotas.is_some()
+                || body.policy.is_some()
+                || body.start_empty.is_some()
+                || body.home.is_some();
             if !sets && body.unlimited.is_none() && !reset_policy {
                 return Err(Failure::usage(
                     "nothing to change; see longspan tenant set --help",
@@ -181,6 +188,7 @@ fn show(tenant: Tenant) -> String {
     let head = fields! {
         "Tenant" => tenant.tenant,
         "Created" => (tenant.created_ms > 0).then(|| output::utc_time(tenant.created_ms)),
+        "Home" => tenant.home,
         "Start empty" => tenant.start_empty,
         "Paths" => paths_text(policy),
         "Retained messages" => retention.messages,

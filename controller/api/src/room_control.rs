@@ -35,6 +35,9 @@ pub struct CreateRoomRequest {
     /// Default: the tenant's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_empty: Option<bool>,
+    /// The region that gets its message log, unless it has one. Default: the tenant's home.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<String>,
     /// Its message retention and routing. Default: the tenant's.
     pub policy: Option<PolicySettings>,
     /// The reason, for the audit log. At most 512 bytes.
@@ -64,6 +67,9 @@ pub struct RoomSettings {
     /// Whether P2P delivery is in effect: the room has opted in, and its mode is `broadcast`.
     #[serde(default)]
     pub p2p: bool,
+    /// Its home region, or its tenant's. Omitted if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<String>,
     /// When its video is transcoded. Omitted for the default, `on_demand`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transcoding: Option<Transcoding>,

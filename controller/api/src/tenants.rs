@@ -19,6 +19,9 @@ pub struct Tenant {
     /// Whether its rooms are created without the messages and state of earlier classes.
     #[serde(default)]
     pub start_empty: bool,
+    /// The home region of its rooms. Omitted if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<String>,
     /// What it uses now. Omitted in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<TenantUsage>,
@@ -89,6 +92,9 @@ pub struct TenantRequest {
     /// The default of `start_empty` when its rooms are created. A new tenant has `false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_empty: Option<bool>,
+    /// The region that gets the message logs of its rooms. Existing logs stay where they are. Empty removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<String>,
     /// The reason, for the audit log. At most 512 bytes.
     pub reason: Option<String>,
     /// The operator, for the audit log.

@@ -24,8 +24,26 @@ const RENEWALS: usize = 16;
 /// How long a request waits for a room's group, which may have to be created, and how often it looks.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const PLACEMENT_CHECK: Duration = Duration::from_millis(25);
+/// How long the creation of a room waits for its group.
+const HOME_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl RoomLogs {
+    /// Waits a moment until a new room with a home has its group. Otherwise it gets that later.
+    pub async fn await_home(&self, room: &RoomName) {
+        let deadline = Instant::now() + HOME_TIMEOUT;
+        while Instant::now() < deadline {
+            let name = room.clone();
+            match self
+                .backbone
+                .inspect(move |state| query::awaits_home(state, &name))
+                .await
+            {
+                Ok(true) => sleep(PLACEMENT_CHECK).await,
+                _ => return,
+            }
+        }
+    }
+
     /// Gives a created room whose class is still to come a log, and holds it.
     pub(crate) async fn prepare(&self, room: &RoomName) -> Result<(), Error> {
         let name = room.clone();

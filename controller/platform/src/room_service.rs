@@ -307,6 +307,7 @@ impl Services {
             end_when_empty: before.end_when_empty_ms.map(Duration::from_millis),
             starts_ms: before.starts_ms,
             p2p: before.p2p,
+            home: before.home.clone(),
             transcoding: before.transcoding.clone(),
         };
         self.rooms.create(room, settings, author).await.map(drop)

@@ -11,7 +11,7 @@ use longspan_core::state::{
 };
 use longspan_proto::{
     control::query::Request,
-    ids::{RoomName, Stream, Tenant},
+    ids::{Region, RoomName, Stream, Tenant},
 };
 use longspan_store::{Author, BULK, Collection, Resource, Transaction};
 use tokio::time::sleep;
@@ -44,6 +44,8 @@ pub struct Settings {
     pub starts_ms: Option<u64>,
     /// It opts in to P2P delivery.
     pub p2p: bool,
+    /// Its home region; none: its tenant's.
+    pub home: Option<Region>,
     /// When its video is transcoded; none: on demand.
     pub transcoding: Option<longspan_api::Transcoding>,
 }
@@ -168,6 +170,7 @@ impl Rooms {
             control.metadata.clone_from(&settings.metadata);
             control.used_ms = Some(unix_ms());
             control.p2p = settings.p2p;
+            control.home.clone_from(&settings.home);
             control.transcoding.clone_from(&settings.transcoding);
             control.starts_ms = settings.starts_ms;
             if control.is_before_start(unix_ms()) {

@@ -83,7 +83,7 @@ impl Services {
             participants: Participants::new(&cx, &rooms),
             actions: Actions::new(&cx, &tenants, &erasures, &rooms, &classes),
             cdns: Cdns::new(&cx, &tenants),
-            logs: RoomLogs::new(&cx, &rooms, &webhooks, &classes),
+            logs: RoomLogs::new(&cx, &rooms, &webhooks, &classes, &erasures),
             decks: Decks(recordings.clone()),
             restreams: Restreams::new(&cx, &tenants, &webhooks, &board),
             transcodes: Transcodes::new(&cx, &board),

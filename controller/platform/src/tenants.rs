@@ -3,7 +3,7 @@
 use longspan_api::{self as api, Quotas};
 use longspan_clock::unix_ms;
 use longspan_core::state::{DefaultPolicyRequest, controls::resource, key::Key, query};
-use longspan_proto::ids::{RoomName, Tenant};
+use longspan_proto::ids::{Region, RoomName, Tenant};
 use longspan_store::{Author, Collection, Transaction, Txn, Write, encode};
 
 use crate::{Error, context::Context, erasures::Erasures};
@@ -14,6 +14,16 @@ pub struct Tenants {
     cx: Context,
     tenants: Collection<resource::Tenant>,
     erasures: Erasures,
+}
+
+/// Changes of a tenant. None keeps a value.
+pub struct Settings {
+    /// Whether its rooms are created without earlier messages and state.
+    pub start_empty: Option<bool>,
+    /// The home region of its rooms, or that it has none.
+    pub home: Option<Option<Region>>,
+    /// The default policy of its rooms.
+    pub policy: Option<DefaultPolicyRequest>,
 }
 
 fn or_default(
@@ -40,6 +50,7 @@ fn view(tenant: &Tenant, stored: &resource::Tenant) -> api::Tenant {
         quotas: stored.quotas,
         policy: policy.map(Into::into),
         start_empty: stored.start_empty,
+        home: stored.home.as_ref().map(Region::to_string),
         usage: None,
     }
 }
@@ -116,8 +127,11 @@ impl Tenants {
         tenant: &Tenant,
         is_new: bool,
         set_quotas: impl Fn(&mut Quotas),
-        start_empty: Option<bool>,
-        policy: Option<DefaultPolicyRequest>,
+        Settings {
+            start_empty,
+            home,
+            policy,
+        }: Settings,
         author: &Author,
     ) -> Result<api::Tenant, Error> {
         if is_new {
@@ -151,6 +165,7 @@ impl Tenants {
             };
             set_quotas(&mut stored.quotas);
             stored.start_empty = start_empty.unwrap_or(stored.start_empty);
+            stored.home = home.clone().unwrap_or(stored.home);
             let was_locked = is_locked(&stored);
             stored.policy = new_policy.clone().or(stored.policy);
             tx.include(class.clone());

@@ -36,7 +36,7 @@ const MAX_EMPTY: Duration = Duration::from_secs(3_000);
 /// Create a room
 ///
 /// Rooms also open by themselves when somebody joins. Creating one gives it settings, or reopens it after its end.
-/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s`, `starts_ms`, `p2p` and `transcoding`.
+/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s`, `starts_ms`, `home`, `p2p` and `transcoding`.
 #[utoipa::path(post, path = "/rooms", request_body = CreateRoomRequest, responses((status = OK, body = Room)))]
 pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Reply<Room> {
     let room = app.room(&body.room, body.tenant.as_deref())?;
@@ -55,6 +55,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         end_when_empty: empty.transpose()?,
         starts_ms: body.starts_ms,
         p2p: body.p2p,
+        home: body.home.as_deref().map(parsed).transpose()?,
         transcoding: body.transcoding.filter(|it| *it != Transcoding::OnDemand),
     };
     match &settings.transcoding {
@@ -89,6 +90,11 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
             is_with_room: true,
         });
     }
+    if let Some(home) = settings.home.clone() {
+        let (room, request) = (room.clone(), request.clone());
+        app.inspect(move |state| query::check_room_home(state, &room, &home, request.as_ref()))
+            .await??;
+    }
     let services = app.services()?;
     let mut unreached = Vec::new();
     if services.prepare_class(&room, body.start_empty).await? {
@@ -103,6 +109,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         set_policy(&app, request).await?;
     }
     let applied = services.rooms.create(&room, settings, &author).await?;
+    services.logs.await_home(&room).await;
     unreached.retain(|edge| {
         applied
             .unreached

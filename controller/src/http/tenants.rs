@@ -4,7 +4,7 @@ use axum::Json;
 use longspan_api::{
     Erased, PageQuery, Quotas, RemoveTenantRequest, Tenant, TenantPath, TenantRequest,
 };
-use longspan_platform::tenant_removal;
+use longspan_platform::{tenant_removal, tenants::Settings};
 use longspan_proto::ids;
 
 use super::{
@@ -57,7 +57,7 @@ pub async fn create_tenant(app: Call, Body(body): Body<TenantRequest>) -> Reply<
     set(&app, parsed(name)?, true, body).await
 }
 
-/// Change a tenant's quotas or default room policy
+/// Change a tenant's quotas, home or default room policy
 #[utoipa::path(post, path = "/tenants/{tenant}", params(TenantPath),
     request_body = TenantRequest, responses((status = OK, body = Tenant)))]
 pub async fn set_tenant(
@@ -125,6 +125,16 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
             owner: author.owner.clone(),
         });
     }
+    let home: Option<Option<ids::Region>> = match body.home.as_deref() {
+        None => None,
+        Some("") => Some(None),
+        Some(home) => Some(Some(parsed(home)?)),
+    };
+    if let Some(Some(home)) = home.clone() {
+        let (tenant, policy) = (tenant.clone(), policy.clone());
+        app.inspect(move |state| query::check_tenant_home(state, &tenant, &home, policy.as_ref()))
+            .await??;
+    }
     let impact = match policy.clone() {
         Some(planned) => {
             app.inspect(move |state| query::default_policy_impact(state, &planned))
@@ -142,8 +152,11 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
                     &tenant,
                     is_new,
                     set_quotas,
-                    body.start_empty,
-                    policy,
+                    Settings {
+                        start_empty: body.start_empty,
+                        home,
+                        policy,
+                    },
                     &author,
                 )
                 .await?,

@@ -274,6 +274,7 @@ impl State {
             self.delivery.is_pruning().then_some(self.cx.now.time),
             self.groups.due().map(after_grace),
             self.rooms.moves_due().map(after_grace),
+            self.rooms.homes_due().map(after_grace),
             self.policies.due().map(after_grace),
         ]
         .into_iter()
@@ -309,6 +310,9 @@ impl State {
         if is_due(self.groups.due()) && !self.grace.is_running() {
             self.reconcile_groups();
         }
+        if is_due(self.rooms.homes_due()) {
+            self.place_at_homes();
+        }
         if is_due(self.rooms.moves_due()) {
             self.rooms_mut().reconcile_moves();
             self.request_move_targets();
@@ -329,7 +333,7 @@ impl State {
     /// policies and unused policy classes.
     fn sweep(&mut self) {
         self.sweep_due = self.cx.now.time + SWEEP_INTERVAL;
-        self.rooms.recount();
+        self.rooms.recount(&self.cx, &self.policies);
         if !self.store.is_up() {
             return;
         }
@@ -349,7 +353,8 @@ impl State {
         self.policies_mut().delete_reset_policies();
         self.policies_mut().expire_settings();
         self.policies_mut().reclaim_classes();
-        self.rooms_mut().delete_idle();
+        let changed = self.rooms_mut().delete_idle();
+        self.delivery_mut().notify_rooms(changed);
     }
 }
 

@@ -61,6 +61,15 @@ impl Attempt {
         self.erased.items > 0 || (self.is_retry && self.pending.groups.is_empty())
     }
 
+    /// An edge that is back may have delivered old events before it erased the rest. While a group is pending, the check
+    /// of all groups is still to come.
+    fn has_reached_late_edge(&self, targets: &Targets) -> bool {
+        let is_reached = |(id, node): (&NodeId, &TargetNode)| {
+            node.keeps_events && self.awaits_node(id, node) && !self.pending.nodes.contains_key(id)
+        };
+        self.is_retry && self.pending.groups.is_empty() && targets.nodes.iter().any(is_reached)
+    }
+
     fn awaits_group(&self, group: GroupId) -> bool {
         let before = self.erasure.pending.as_ref();
         before.is_none_or(|before| before.groups.contains_key(&group.to_string()))
@@ -132,7 +141,7 @@ impl Services {
         let at_groups = attempts
             .iter_mut()
             .filter(|attempt| attempt.erasure.awaits_groups());
-        let at_groups = at_groups.map(|attempt| self.erase_logs(attempt, &targets));
+        let at_groups = at_groups.map(|attempt| self.erase_logs(attempt, &targets, &[false, true]));
         join_all(Vec::from_iter(at_groups)).await;
 
         for attempt in attempts
@@ -154,6 +163,9 @@ impl Services {
             }
         }
         for attempt in attempts {
+            if attempt.has_reached_late_edge(&targets) {
+                self.erase_logs(attempt, &targets, &[true]).await;
+            }
             attempt.pending.history = self.history_left(attempt).await?;
             self.store_progress(attempt).await?;
         }
@@ -186,10 +198,10 @@ impl Services {
     }
 
     /// A room may have moved from a group that had not applied the erasure to one that had. So all groups check again
-    /// after the last one has applied it.
-    async fn erase_logs(&self, attempt: &mut Attempt, targets: &Targets) {
+    /// after the last one has applied it. `rounds` says of each round whether it is such a check.
+    async fn erase_logs(&self, attempt: &mut Attempt, targets: &Targets, rounds: &[bool]) {
         let mut connected = BTreeSet::new();
-        for is_check in [false, true] {
+        for &is_check in rounds {
             let groups = targets.groups.iter();
             let groups = groups.filter(|(group, _)| is_check || attempt.awaits_group(**group));
             let queries = groups.map(|(group, obstacle)| {
@@ -246,9 +258,10 @@ impl Services {
             .iter()
             .filter(|attempt| attempt.awaits_node(id, node));
         let erasures = Vec::from_iter(waiting.map(|attempt| attempt.erasure.scope.message()));
-        // For a participant, the log's announcement is enough: only the rooms that have changed are read again.
+        // For a participant, an older edge would read all rooms again. The log's announcement is enough for it.
         let mut of_views = erasures.clone();
-        of_views.retain(|erasure| node.is_edge && erasure.identity.is_empty());
+        of_views
+            .retain(|erasure| node.keeps_events || (node.is_edge && erasure.identity.is_empty()));
         let requests = [
             (Request::EraseViews as fn(_) -> _, of_views),
             (Request::EraseRecords, erasures),

@@ -9,14 +9,17 @@ use longspan_clock::unix_ms;
 use longspan_core::state::{controls::resource::Control, key::GroupId, query};
 use longspan_proto::{
     control::{
-        JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor, group_query::Request,
-        journal_change::Change,
+        GroupErasure, JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor,
+        group_query::Request, journal_change::Change,
     },
     ids::RoomName,
 };
 use tokio::time::sleep;
 
-use super::RoomLogs;
+use super::{
+    RoomLogs,
+    ending::{Outlook, end_reason, has_started_unseen, merge, overdue_end, permissions_end},
+};
 use crate::{
     Error, classes,
     webhooks::{Delivery, Source, count, payload},
@@ -27,10 +30,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const GROUPS_PER_INTERVAL: usize = 64;
 /// Events per commit of a cursor: at most this many are delivered again after a failover.
 const PAGE: u32 = 64;
-/// A room that opened by itself ends when it has been empty for this long, in ms.
-const EMPTY_MS: u64 = 20_000;
-/// The same for a created room, which may have breaks.
-const CREATED_EMPTY_MS: u64 = 3_600_000;
 
 /// The events of one room for one webhook.
 struct Backlog {
@@ -79,13 +78,15 @@ impl RoomLogs {
         loop {
             let request = Request::Pending(Default::default());
             let reply = self.query_group(group, after.as_ref(), request).await?;
-            let mut checks = Vec::new();
+            let (mut journals, mut checks) = (Vec::new(), Vec::new());
             for status in reply.pending {
                 if let (Ok(tenant), Ok(room)) = (status.tenant.parse(), status.room.parse()) {
                     let room = after.insert(RoomName { tenant, room });
+                    journals.push((room.clone(), status.clone()));
                     checks.push(self.check_journal(group, room.clone(), status));
                 }
             }
+            self.settle_classes(group, &journals).await?;
             let is_last = !reply.has_more || checks.is_empty();
             due.extend(join_all(checks).await.into_iter().flatten().flatten());
             if is_last {
@@ -94,36 +95,117 @@ impl RoomLogs {
         }
     }
 
-    /// A room whose users are cut off is not empty.
-    async fn is_unheard(&self, room: &RoomName) -> Result<bool, Error> {
-        let room = room.clone();
-        self.cx
-            .backbone
-            .inspect(move |state| query::is_unheard(state, &room))
-            .await
+    /// Merges the backlogs that are complete, and ends the classes that are over. What fails is repeated at the next poll.
+    async fn settle_classes(
+        &self,
+        group: GroupId,
+        journals: &[(RoomName, JournalStatus)],
+    ) -> Result<(), Error> {
+        let mut due = Vec::new();
+        for (room, status) in journals {
+            let control = self.rooms.control(room).await?.unwrap_or_default();
+            if status.backlog.is_some()
+                || end_reason(status, &control, unix_ms()).is_some()
+                || has_started_unseen(status, &control)
+            {
+                due.push((room, status, control));
+            }
+        }
+        if due.is_empty() {
+            return Ok(());
+        }
+        let rooms = Vec::from_iter(due.iter().map(|(room, ..)| RoomName::clone(room)));
+        let known = self.backbone.inspect(move |state| {
+            let outlook = Outlook {
+                has_autonomy: query::lacks_autonomy(state).is_none(),
+                is_just_back: query::is_just_back(state, group),
+                is_any_edge_away: query::is_any_edge_away(state),
+            };
+            (outlook, query::with_unseen_users(state, rooms))
+        });
+        let (outlook, unseen) = known.await?;
+        let mut steps = Vec::new();
+        for (room, status, control) in &due {
+            steps.push(self.settle_class(
+                group,
+                room,
+                status,
+                control,
+                &outlook,
+                unseen.contains(room),
+            ));
+        }
+        join_all(steps).await;
+        Ok(())
     }
 
-    /// Records what all webhooks have received, and the room's end. Returns the deliveries that are due.
+    async fn settle_class(
+        &self,
+        group: GroupId,
+        room: &RoomName,
+        status: &JournalStatus,
+        control: &Control,
+        outlook: &Outlook,
+        has_unseen_users: bool,
+    ) -> Result<(), Error> {
+        let now_ms = unix_ms();
+        if let Some(backlog) = status.backlog {
+            let Some(rules) = merge(backlog, control, outlook, has_unseen_users, now_ms) else {
+                return Ok(());
+            };
+            if backlog.delay_ms > 0 {
+                self.erase_backlog(group, room).await?;
+            }
+            return self.change_journal(group, room, Change::Merge(rules)).await;
+        }
+        if has_started_unseen(status, control) {
+            let start = |control: &mut Control| control.started_ms = status.started_ms;
+            self.cx
+                .change(|tx| self.rooms.update(tx, room, start))
+                .await?;
+        }
+        // A room whose users are cut off is not empty.
+        let is_certain =
+            |reason: &&str| *reason == "ended" || !(has_unseen_users || outlook.is_just_back);
+        let Some(reason) = end_reason(status, control, now_ms).filter(is_certain) else {
+            return Ok(());
+        };
+        // The permissions go first, so that a leader that dies in between finds the room again.
+        self.rooms
+            .end_permissions(room, permissions_end(status, control))
+            .await?;
+        let end = RoomEnd {
+            last_seq: status.last_seq,
+            reason: reason.into(),
+            at_ms: if outlook.has_autonomy {
+                overdue_end(status, control, now_ms)
+            } else {
+                0
+            },
+        };
+        self.change_journal(group, room, Change::End(end)).await
+    }
+
+    /// An edge may deliver its events before it is sent the erasures that it has missed.
+    async fn erase_backlog(&self, group: GroupId, room: &RoomName) -> Result<(), Error> {
+        for scope in self.erasures.pending(room)? {
+            let erasure = GroupErasure {
+                erasure: Some(scope.message()),
+                is_repeated: true,
+            };
+            self.query_group(group, None, Request::Erase(erasure))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Records what all webhooks have received. Returns the deliveries that are due.
     async fn check_journal(
         &self,
         group: GroupId,
         room: RoomName,
         status: JournalStatus,
     ) -> Result<Vec<Backlog>, Error> {
-        let control = self.rooms.control(&room).await?.unwrap_or_default();
-        // The permissions go first, so that a leader that dies in between finds the room again.
-        if let Some(reason) = end_reason(&status, &control, unix_ms())
-            && (reason == "ended" || !self.is_unheard(&room).await?)
-            && let until_ms = permissions_end(&status, &control)
-            && self.rooms.end_permissions(&room, until_ms).await.is_ok()
-        {
-            let end = RoomEnd {
-                last_seq: status.last_seq,
-                reason: reason.into(),
-                at_ms: 0,
-            };
-            self.change_journal(group, &room, Change::End(end)).await?;
-        }
         let has_class = status.class_seq > cursor(&status, classes::CURSOR);
         let webhooks = self.webhooks.ids(&room.tenant)?.into_iter();
         let mut due: Vec<_> = webhooks
@@ -228,84 +310,4 @@ impl RoomLogs {
 fn cursor(status: &JournalStatus, webhook: &str) -> u64 {
     let own = status.cursors.iter().find(|it| it.webhook == webhook);
     own.map_or(0, |it| it.seq).max(status.settled)
-}
-
-/// Why the room ends now, if it does. Its participants leave first.
-fn end_reason(status: &JournalStatus, control: &Control, now_ms: u64) -> Option<&'static str> {
-    if status.started_ms == 0 || !status.is_empty {
-        return None;
-    }
-    if control.ended_ms > status.started_ms {
-        return Some("ended");
-    }
-    let limit = match control.is_created() {
-        true => CREATED_EMPTY_MS,
-        false => EMPTY_MS,
-    };
-    (now_ms.saturating_sub(status.changed_ms) >= limit).then_some("empty")
-}
-
-/// The permissions that were set up to this time end with the class. Later ones were set for the next class.
-fn permissions_end(status: &JournalStatus, control: &Control) -> u64 {
-    // `room end` has ended them itself, and a visit before the start time is not the class that they were set for.
-    match control.ended_ms > status.started_ms || control.is_before_start(status.changed_ms) {
-        true => 0,
-        false => status.changed_ms + EMPTY_MS,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn permissions_for_the_next_class_outlast_the_end_of_this_one() {
-        let status = JournalStatus {
-            started_ms: 100,
-            changed_ms: 200,
-            ..JournalStatus::default()
-        };
-        for (created_ms, ended_ms, starts_ms, until_ms) in [
-            (0, 0, None, 200 + EMPTY_MS),
-            (50, 40, Some(150), 200 + EMPTY_MS),
-            (50, 0, Some(300), 0),
-            (160, 150, None, 0),
-        ] {
-            let control = Control {
-                created_ms,
-                ended_ms,
-                starts_ms,
-                ..Control::default()
-            };
-            assert_eq!(permissions_end(&status, &control), until_ms, "{control:?}");
-        }
-    }
-
-    #[test]
-    fn an_empty_room_ends_when_it_was_ended_or_has_been_empty_for_long() {
-        let mut status = JournalStatus {
-            started_ms: 100,
-            changed_ms: 200,
-            is_empty: true,
-            ..JournalStatus::default()
-        };
-        let control = |created_ms, ended_ms| Control {
-            created_ms,
-            ended_ms,
-            ..Control::default()
-        };
-        for (control, empty_ms, reason) in [
-            (control(0, 0), EMPTY_MS - 1, None),
-            (control(0, 0), EMPTY_MS, Some("empty")),
-            (control(50, 0), CREATED_EMPTY_MS - 1, None),
-            (control(50, 0), CREATED_EMPTY_MS, Some("empty")),
-            (control(50, 150), 0, Some("ended")),
-            (control(160, 150), 0, Some("ended")),
-            (control(50, 40), 0, None),
-        ] {
-            assert_eq!(end_reason(&status, &control, 200 + empty_ms), reason);
-        }
-        status.is_empty = false;
-        assert_eq!(end_reason(&status, &control(50, 150), 200), None);
-    }
 }

@@ -1,8 +1,10 @@
 //! Rooms' events and attendance. They are in the rooms' journals (`roomlog::journal`), where the leader reads them.
 //!
 //! * `delivery`: offers them to webhooks, and ends the journals of empty rooms.
+//! * `ending`: when a class ends, and when the events of an outage are merged.
 
 mod delivery;
+mod ending;
 
 use std::time::Duration;
 
@@ -27,6 +29,7 @@ use crate::{
     backbone::Backbone,
     classes::Classes,
     context::Context,
+    erasures::Erasures,
     rooms::Rooms,
     webhooks::{Webhooks, payload},
 };
@@ -55,6 +58,7 @@ pub struct RoomLogs {
     rooms: Rooms,
     webhooks: Webhooks,
     classes: Classes,
+    erasures: Erasures,
 }
 
 impl RoomLogs {
@@ -63,6 +67,7 @@ impl RoomLogs {
         rooms: &Rooms,
         webhooks: &Webhooks,
         classes: &Classes,
+        erasures: &Erasures,
     ) -> RoomLogs {
         RoomLogs {
             backbone: cx.backbone.clone(),
@@ -71,6 +76,7 @@ impl RoomLogs {
             rooms: rooms.clone(),
             webhooks: webhooks.clone(),
             classes: classes.clone(),
+            erasures: erasures.clone(),
         }
     }
 

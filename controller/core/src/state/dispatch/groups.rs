@@ -44,6 +44,16 @@ impl State {
         for name in self.rooms.all_unplaced(&self.store) {
             self.place_room(&name);
         }
+        self.rooms_mut().queue_all_homeless();
+    }
+
+    /// A room whose home has no working group is tried again when groups are created, and at each sweep.
+    pub(crate) fn place_at_homes(&mut self) {
+        while let Some(name) = self.rooms_mut().next_homeless() {
+            if let Some(group) = self.groups_mut().group_at_home(&name) {
+                self.rooms_mut().place_at_home(name, group);
+            }
+        }
     }
 
     /// Tries again to place the rooms that could not be placed, without looking at all others.
@@ -75,6 +85,7 @@ impl State {
         result: Result<(), Error>,
     ) {
         self.rooms.commit_ended(name);
+        self.rooms_mut().continue_homes();
         match result {
             Ok(()) => {
                 self.delivery_mut().notify_room(name);

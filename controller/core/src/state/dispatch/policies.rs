@@ -8,6 +8,7 @@ use crate::state::{
     key::{PlatformKey, Target},
     query::policies::view_policy,
     resource,
+    rooms::of_tenant,
     store::commit::refusal,
 };
 
@@ -89,11 +90,15 @@ impl State {
             PlatformKey::Tenant(tenant) => {
                 let stored = value.and_then(decode);
                 let changed = self.policies_mut().tenant_stored(&tenant, stored);
+                let mut rooms = self.rooms_mut();
+                let policies = rooms.policies;
+                rooms.queue_homeless(of_tenant(policies.controls(), &tenant).map(|(name, _)| name));
                 self.delivery_mut().notify_rooms(changed);
             }
             PlatformKey::Control(name) => {
                 let was_closed = self.policies.is_closed(&self.cx, &name);
                 if self.policies.control_stored(&name, value.and_then(decode)) {
+                    self.rooms_mut().queue_homeless(std::iter::once(&name));
                     if was_closed {
                         self.rooms_mut().reopened(&name);
                     }

@@ -55,6 +55,7 @@ impl State {
         self.store_mut().record_loss();
         self.store_mut().push_store_state();
         self.delivery_mut().resume_user_keys();
+        self.rooms.recount(&self.cx, &self.policies);
         self.rooms_mut().resume_moves();
         self.delivery_mut().push_moves();
         if is_first {

@@ -42,7 +42,7 @@ impl GroupsMut<'_> {
 
     /// The group in which a room would be placed now; none: there is none yet.
     pub fn group_for(&mut self, name: &RoomName) -> Option<GroupId> {
-        let pool = self.pool_for(name)?;
+        let pool = self.home_pool(name).or_else(|| self.pool_for(name))?;
         if self.request(&pool, &name.tenant) {
             return None;
         }
@@ -58,6 +58,23 @@ impl GroupsMut<'_> {
         // A group from a relay's disk is not used before it is in the store.
         let known = self.groups.known.get(&group);
         known.is_some_and(|known| known.is_stored).then_some(group)
+    }
+
+    /// The same, but only a group in the room's home region.
+    pub fn group_at_home(&mut self, name: &RoomName) -> Option<GroupId> {
+        let pool = self.home_pool(name)?;
+        let group = self.group_for(name)?;
+        pool.has(self.groups.resource(group)?).then_some(group)
+    }
+
+    /// None if the room has no home, or no relay there can be a member of its group.
+    fn home_pool(&self, name: &RoomName) -> Option<Pool> {
+        let region = self.policies.home_of(name)?.clone();
+        let residency = self.policies.allowed_countries(name).unwrap_or_default();
+        let is_usable = self.nodes.relays_in(&region).any(|relay| {
+            self.overrides.usable_disk(relay).is_some() && is_allowed(&residency, &relay.info)
+        });
+        is_usable.then_some(Pool { region, residency })
     }
 
     /// Its region is that of the room's first edge (else of its first publisher, else of its present group, else

@@ -43,6 +43,13 @@ impl Membership {
         self.known.iter()
     }
 
+    /// Whether the store says that a node is down.
+    pub fn is_down(&self, node: &NodeId) -> bool {
+        self.known
+            .get(node)
+            .is_some_and(|known| known.down_ms.is_some())
+    }
+
     pub fn revocation(&self, node: &NodeId) -> Option<&resource::Revocation> {
         self.revoked.get(node)
     }
@@ -332,6 +339,9 @@ impl NodesMut<'_> {
     pub fn read_known(&mut self, key: &Key) {
         if let Key::Known(id) = key {
             let known = self.store.decoded(key);
+            if self.nodes.membership.is_down(id) {
+                self.nodes.returned.insert(id.clone(), self.cx.now.unix_ms);
+            }
             self.nodes
                 .unheard
                 .known_stored(id, known.as_ref(), self.cx.now.unix_ms);

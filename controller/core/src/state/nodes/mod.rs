@@ -41,6 +41,8 @@ pub(crate) struct Nodes {
     conns: BTreeMap<Conn, NodeId>,
     membership: Membership,
     unheard: Unheard,
+    /// When nodes that were down have come back, Unix ms.
+    returned: BTreeMap<NodeId, u64>,
     name_conflicts: NameConflicts,
 }
 

@@ -15,6 +15,8 @@ use crate::state::{NodesMut, context::Context, resource::KnownNode};
 pub const UNKNOWN_FOR: Duration = Duration::from_secs(2 * 3_600);
 /// An edge that is back gets this time to reconnect its links and to report its users.
 const CATCH_UP_MS: u64 = 30_000;
+/// A node that was down counts as away for this long after its return: the others of its country are still reconnecting.
+const RETURN_MS: u64 = 15_000;
 /// The rooms that are remembered of one edge.
 const MAX_ROOMS: usize = 4_096;
 
@@ -61,6 +63,26 @@ impl Nodes {
         edges.is_some_and(|edges| edges.values().any(|until_ms| cx.now.unix_ms < *until_ms))
     }
 
+    /// Whether a node may be serving classes that the controller does not know of.
+    pub fn is_away(&self, cx: &Context, known: &KnownNode) -> bool {
+        let (id, awaited) = (&known.info.id, cx.limits.snapshot_max_age + UNKNOWN_FOR);
+        let is_awaited =
+            |down_ms: u64| u128::from(cx.now.unix_ms.saturating_sub(down_ms)) < awaited.as_millis();
+        match self.is_connected(id) {
+            true => self.is_just_back(cx, id),
+            false => known.down_ms.is_none_or(is_awaited) && !self.membership.is_revoked(id),
+        }
+    }
+
+    /// Whether a node with a session was down until a moment ago.
+    pub fn is_just_back(&self, cx: &Context, id: &NodeId) -> bool {
+        self.membership.is_down(id)
+            || self
+                .returned
+                .get(id)
+                .is_some_and(|at_ms| cx.now.unix_ms < at_ms + RETURN_MS)
+    }
+
     /// The rooms that are waited for at some edges.
     pub fn rooms_unheard_at(
         &self,
@@ -103,6 +125,10 @@ impl NodesMut<'_> {
     }
 
     pub fn expire_unheard(&mut self) {
-        self.nodes.unheard.expire(self.cx.now.unix_ms);
+        let now_ms = self.cx.now.unix_ms;
+        self.nodes.unheard.expire(now_ms);
+        self.nodes
+            .returned
+            .retain(|_, at_ms| now_ms < *at_ms + RETURN_MS);
     }
 }

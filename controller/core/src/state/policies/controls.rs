@@ -99,6 +99,13 @@ impl Policies {
         own.or_else(|| self.tenants.get(&name.tenant)?.home.as_ref())
     }
 
+    /// Whether a room is created and has a home, and therefore has a group without any user.
+    pub fn is_homed(&self, name: &RoomName) -> bool {
+        self.control(name)
+            .is_some_and(|control| control.is_created())
+            && self.home_of(name).is_some()
+    }
+
     /// Whether a room's mode is `broadcast`, by its own policy or its tenant's.
     pub fn is_broadcast(&self, name: &RoomName) -> bool {
         let paths = self.path_policy_of(name);

@@ -96,9 +96,13 @@ impl PoliciesMut<'_> {
         change: impl Fn(RoomName, &T, Option<Expiry>) -> (Key, Option<String>),
     ) -> Vec<(Key, Option<String>)> {
         let mut by_tenant = BTreeMap::<Tenant, (Vec<_>, Vec<_>)>::new();
+        let reach = self.reach();
         for (name, expiry, setting) in settings {
             let (phases, named) = by_tenant.entry(name.tenant.clone()).or_default();
-            phases.push((expiry, self.phase(&name)));
+            phases.push(match self.phase(&name) {
+                Phase::Gone if reach.may_be_used(&name) => (expiry, Phase::Open),
+                phase => (expiry, phase),
+            });
             named.push((name, setting));
         }
         let mut changes = Vec::new();

@@ -39,7 +39,7 @@ use super::{
     context::schedule,
     key::Key,
     resource::{self, PathPolicy, Retention},
-    rooms::of_tenant,
+    rooms::{of_tenant, reach::Reach},
     store::set_entry,
 };
 
@@ -178,8 +178,13 @@ impl PoliciesMut<'_> {
         }
     }
 
+    fn reach(&self) -> Reach<'_> {
+        Reach::new(self.cx, self.nodes, self.rooms, self.groups, self.policies)
+    }
+
     /// Deletes policies that were reset, once the reset is in effect, and orphaned or obsolete ones whose rooms are gone.
     pub fn delete_reset_policies(&mut self) {
+        let reach = self.reach();
         let reset = self.policies.by_room.iter().filter(|(name, policy)| {
             let group = self.rooms.get(*name).and_then(|room| room.group);
             let state = || {
@@ -197,7 +202,11 @@ impl PoliciesMut<'_> {
             let is_done = || matches!(state(), Ok(PolicyState::InEffect | PolicyState::NotOpen));
             match group {
                 Some(_) => policy.is_reset() && is_done(),
-                None => policy.is_reset() || policy.is_orphaned || self.is_obsolete(name, policy),
+                None => {
+                    policy.is_reset()
+                        || policy.is_orphaned
+                        || (self.is_obsolete(name, policy) && !reach.may_be_used(name))
+                }
             }
         });
         let names: Vec<RoomName> = reset
@@ -255,7 +264,8 @@ impl PoliciesMut<'_> {
             names.sort_by_cached_key(|name| {
                 let room = &self.rooms[*name];
                 (
-                    room.is_prepared && !room.is_used(),
+                    (room.is_prepared && !room.is_used())
+                        || room.is_dormant(self.policies, name, self.cx.now.time),
                     self.policies.allowed_countries(name).is_none(),
                     !room.is_used(),
                 )

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use longspan_proto::{
-    features::ERASURE,
+    features::{AUTONOMY, ERASURE},
     ids::{NodeId, RoomName},
     wire::Role,
 };
@@ -25,6 +25,8 @@ pub struct Targets {
 pub struct TargetNode {
     /// Whether it serves users.
     pub is_edge: bool,
+    /// Whether it is an edge that erases its unreported events.
+    pub keeps_events: bool,
     /// The only tenant whose data it has, if it is a tenant's edge.
     pub tenant: Option<String>,
     /// Why it cannot erase now.
@@ -40,6 +42,7 @@ pub fn erasure_targets(state: &State) -> Targets {
         let is_up = state.nodes.is_connected(id);
         let target = TargetNode {
             is_edge: info.role == Role::Edge,
+            keeps_events: info.role == Role::Edge && AUTONOMY.is_in(info.features),
             tenant: info.tenant_edge.as_ref().map(|edge| edge.tenant.clone()),
             obstacle: match (is_up, ERASURE.is_in(info.features)) {
                 (false, _) => Some("it is down"),

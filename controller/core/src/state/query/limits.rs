@@ -15,7 +15,7 @@ pub fn view_limits(state: &State) -> Vec<LimitUsage> {
     let mut all = vec![
         LimitUsage::new("nodes", None, nodes.len(), limits.sessions),
         LimitUsage {
-            used: state.rooms.len(),
+            used: state.rooms.open(),
             ..shared(state.rooms.tally().report("open rooms", limits.rooms))
         },
         LimitUsage::new("placement groups", None, groups.total(), limits.groups),

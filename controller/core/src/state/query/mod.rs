@@ -1,8 +1,10 @@
 //! Questions that the platform and the operator API ask of the state. They read across its parts, and change nothing.
 
+mod catch_up;
 mod edge_drain;
 pub mod erasures;
 mod groups;
+mod homes;
 mod impact;
 pub mod jobs;
 mod limits;
@@ -18,7 +20,7 @@ mod routes;
 mod tenant_edges;
 
 pub use self::{
-    edge_drain::*, erasures::*, groups::*, impact::*, jobs::*, limits::*, nodes::*, policies::*,
-    policy_removal::*, preview::*, recovery::*, relay_drain::*, rooms::*, routes::*,
-    tenant_edges::*,
+    catch_up::*, edge_drain::*, erasures::*, groups::*, homes::*, impact::*, jobs::*, limits::*,
+    nodes::*, policies::*, policy_removal::*, preview::*, recovery::*, relay_drain::*, rooms::*,
+    routes::*, tenant_edges::*,
 };

@@ -217,7 +217,7 @@ pub fn counts(state: &State) -> Counts {
     let relays = state.nodes.relays().count();
     Counts {
         nodes: [relays, state.nodes.len() - relays],
-        rooms: state.rooms.len(),
+        rooms: state.rooms.open(),
         streams: state.rooms.values().map(|r| r.streams.len()).sum(),
         groups: count_groups(state),
         store_up: state.store.is_up(),

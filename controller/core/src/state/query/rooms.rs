@@ -1,14 +1,14 @@
 //! Rooms as operators and the platform see them.
 
-use std::collections::BTreeSet;
+use std::{cell::LazyCell, collections::BTreeSet};
 
 use longspan_api::{self as api, RoomSettings, StreamPath, TenantUsage};
 use longspan_proto::{
     control,
-    ids::{NodeId, Region, RoomName, Stream, Tenant},
+    ids::{NodeId, RoomName, Stream, Tenant},
 };
 
-use super::{groups::view_group, policies::stream_class};
+use super::{catch_up::reach, groups::view_group, policies::stream_class};
 use crate::state::{
     RequestError, State,
     policies::controls::resource,
@@ -141,6 +141,7 @@ fn room_settings(state: &State, name: &RoomName) -> RoomSettings {
         starts_ms: shown.and_then(|control| control.starts_ms),
         transcoding: shown.and_then(|control| control.transcoding.clone()),
         p2p: policies.has_p2p(name),
+        home: policies.home_of(name).map(ToString::to_string),
     }
 }
 
@@ -197,6 +198,7 @@ pub fn edges_of(state: &State, name: &RoomName) -> Vec<NodeId> {
 pub fn rooms_with_use_due(state: &State) -> Vec<RoomName> {
     let due = state.policies.controls().iter().filter(|(name, control)| {
         let room = state.rooms.get(name);
+        let room = room.filter(|room| !room.is_dormant(&state.policies, name, state.cx.now.time));
         let is_open = room.is_some_and(|room| room.is_used() || !room.is_prepared);
         control.is_use_due(is_open, state.cx.now.unix_ms)
     });
@@ -229,30 +231,30 @@ pub fn counted_rooms(state: &State) -> Vec<CountedRoom> {
     if state.grace.is_running() {
         return Vec::new();
     }
+    let reach = LazyCell::new(|| reach(state));
     let counted = state.rooms.iter().filter_map(|(name, room)| {
         let control = policies.controls().get(name).filter(|it| it.is_created());
         let quotas = policies.quotas(&name.tenant);
         let has_quota = quotas.viewers.is_some() || quotas.mbps.is_some();
         let is_used = !room.edges.is_empty();
         let has_threshold = policies.cdn_of(name).is_some_and(|it| it.above > 0);
+        let has_started = control.is_some_and(|control| control.started_ms > 0);
         let is_counted = (is_used && (has_quota || has_threshold))
             || control.is_some_and(|it| {
-                (it.max_participants.is_some() && is_used) || it.end_when_empty_ms.is_some()
+                (it.max_participants.is_some() && is_used)
+                    || (it.end_when_empty_ms.is_some() && (has_started || room.is_used()))
             });
         is_counted.then(|| CountedRoom {
             name: name.clone(),
             edges: room.edges.keys().cloned().collect(),
             control: control.cloned(),
             has_quota,
-            has_sessions: room.has_sessions() || state.nodes.is_unheard(&state.cx, name),
+            has_sessions: room.has_sessions()
+                || state.nodes.is_unheard(&state.cx, name)
+                || (has_started && reach.may_have_users(name)),
         })
     });
     counted.collect()
-}
-
-/// A room's home region: its own, or its tenant's.
-pub fn home_of(state: &State, name: &RoomName) -> Option<Region> {
-    state.policies.home_of(name).cloned()
 }
 
 /// What edges enforce in a room.
@@ -291,7 +293,10 @@ pub fn awaits_class(state: &State, name: &RoomName, prepared: &Prepared) -> bool
 
 /// Whether the last generations of a room's streams may be deleted: it has not been used for an hour.
 pub fn is_forgotten(state: &State, name: &RoomName) -> bool {
-    !state.grace.is_running() && !state.rooms.contains_key(name)
+    let is_dormant = |room: &Room| {
+        !room.is_used() && room.is_idle(state.cx.now.time) && state.policies.is_homed(name)
+    };
+    !state.grace.is_running() && state.rooms.get(name).is_none_or(is_dormant)
 }
 
 /// Whether a room had users at an edge that is cut off.

@@ -1,9 +1,11 @@
 //! Rooms: which nodes serve them, their streams and placement groups, and the deletion of idle ones.
 
+mod homes;
 mod moves;
 mod placement;
 pub mod prepared;
 pub(super) mod quota;
+pub(super) mod reach;
 mod streams;
 
 use std::{
@@ -20,7 +22,7 @@ use longspan_proto::{
 };
 use longspan_store::{Error, LeaseId};
 
-use self::moves::Moves;
+use self::{homes::Homes, moves::Moves, reach::Reach};
 use super::{
     HeldRoom, MoveStage, RequestError, RoomsMut,
     calls::Initiator,
@@ -47,6 +49,9 @@ pub(crate) struct Rooms {
     /// The streams published at each edge.
     held: HashMap<NodeId, BTreeSet<StreamName>>,
     moves: Moves,
+    homes: Homes,
+    /// The rooms that only their homes keep. They are not open, and not in `tally`.
+    dormant: usize,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +86,8 @@ pub(crate) struct Room {
     pub used_since_ms: u64,
     /// Its log is kept for a class that has not begun.
     pub is_prepared: bool,
+    /// It is about to be deleted, so snapshots no longer name its group.
+    pub is_retiring: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -121,11 +128,13 @@ impl Room {
         }
     }
 
+    pub(crate) fn is_idle(&self, now: Time) -> bool {
+        self.idle_since
+            .is_some_and(|since| now.saturating_since(since) >= IDLE_TIMEOUT)
+    }
+
     fn can_be_deleted(&self, now: Time) -> bool {
-        let is_idle = self
-            .idle_since
-            .is_some_and(|since| now.saturating_since(since) >= IDLE_TIMEOUT);
-        is_idle && !self.needs_log() && !self.deleting && self.moving.is_none()
+        self.is_idle(now) && !self.needs_log() && !self.deleting && self.moving.is_none()
     }
 }
 
@@ -215,7 +224,7 @@ impl Rooms {
             self.tally.add(&name.tenant, 1);
         }
         let room = self.by_name.entry(name.clone()).or_default();
-        room.idle_since = None;
+        (room.idle_since, room.is_retiring) = (None, false);
         let mut is_new_edge = false;
         if room.group.is_none() && !node.is_tenant_edge() {
             room.held_digest = room.held_digest.or(held.map(|held| held.digest));
@@ -280,20 +289,38 @@ impl RoomsMut<'_> {
         changed
     }
 
-    /// Deletes rooms that have been idle for long enough.
-    pub fn delete_idle(&mut self) {
-        // Rooms that were read from the store and never used here become idle now.
-        for room in self.rooms.by_name.values_mut() {
-            room.update_idle(self.cx.now.time);
+    /// The rooms to delete, and those that have begun or ceased to retire.
+    ///
+    /// A border may close just before a deletion. So a room's group is first withdrawn from the snapshots, and the room is
+    /// deleted at the next sweep, if its relays are still heard.
+    fn retire_idle(&mut self) -> (Vec<RoomName>, Vec<RoomName>) {
+        let reach = Reach::new(self.cx, self.nodes, self.rooms, self.groups, self.policies);
+        let (now, has_autonomy) = (self.cx.now.time, reach.has_autonomy);
+        let doubts = Vec::from_iter(self.rooms.keys().map(|name| reach.may_be_used(name)));
+        let (mut due, mut changed) = (Vec::new(), Vec::new());
+        for ((name, room), may_be_used) in self.rooms.by_name.iter_mut().zip(doubts) {
+            let is_homed = self.policies.is_homed(name);
+            if may_be_used && !is_homed {
+                room.idle_since = None;
+            }
+            // Rooms that were read from the store and never used here become idle now.
+            room.update_idle(now);
+            let is_due =
+                !is_homed && room.can_be_deleted(now) && !self.nodes.is_unheard(self.cx, name);
+            if room.is_retiring != (is_due && has_autonomy) && !room.deleting {
+                room.is_retiring = !room.is_retiring;
+                changed.push(name.clone());
+            } else if is_due && due.len() < MAX_DELETED {
+                due.push(name.clone());
+            }
         }
-        let idle = self.rooms.by_name.iter();
-        let idle = idle.filter(|(name, room)| {
-            room.can_be_deleted(self.cx.now.time) && !self.nodes.is_unheard(self.cx, name)
-        });
-        let names: Vec<RoomName> = idle
-            .map(|(name, _)| name.clone())
-            .take(MAX_DELETED)
-            .collect();
+        (due, changed)
+    }
+
+    /// Deletes rooms that have been idle for long enough. Returns the rooms to send.
+    #[must_use]
+    pub fn delete_idle(&mut self) -> Vec<RoomName> {
+        let (names, changed) = self.retire_idle();
         for name in names {
             let key = Key::Room(name.clone());
             if !self.store.mirror().contains_key(&key) {
@@ -306,6 +333,7 @@ impl RoomsMut<'_> {
             self.store
                 .commit_unaudited(self.cx, Initiator::IdleRoom(name), vec![(key, None)]);
         }
+        changed
     }
 }
 

@@ -37,16 +37,26 @@ impl Rooms {
         (before >= quota as usize).then_some(quota)
     }
 
+    /// The number of rooms, without those that only their homes keep.
+    pub fn open(&self) -> usize {
+        self.by_name.len().saturating_sub(self.dormant)
+    }
+
     /// Whether a room is open, or may be opened.
     pub fn admits_room(&self, cx: &Context, policies: &Policies, name: &RoomName) -> bool {
         let (limit, has_others) = (cx.limits.rooms, policies.has_other_tenants(&name.tenant));
         let own = || self.tally.of(&name.tenant);
-        self.by_name.contains_key(name) || share::admits(limit, self.by_name.len(), has_others, own)
+        self.by_name.contains_key(name) || share::admits(limit, self.open(), has_others, own)
     }
 
     /// Counts the open rooms of each tenant again.
-    pub fn recount(&mut self) {
-        self.tally = self.by_name.keys().map(|name| (&*name.tenant, 1)).collect();
+    pub fn recount(&mut self, cx: &Context, policies: &Policies) {
+        let (dormant, open): (Vec<_>, Vec<_>) = self
+            .by_name
+            .iter()
+            .partition(|(name, room)| room.is_dormant(policies, name, cx.now.time));
+        self.tally = open.iter().map(|(name, _)| (&*name.tenant, 1)).collect();
+        self.dormant = dormant.len();
     }
 
     /// Empty rooms that hold a place because edges still serve them, such as for users whom they keep refusing.

@@ -4,6 +4,7 @@ mod cases;
 mod edge_drain;
 mod generations;
 mod groups;
+mod homes;
 mod impact;
 mod lifecycle;
 mod membership;

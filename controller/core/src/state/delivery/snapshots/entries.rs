@@ -76,6 +76,7 @@ impl DeliveryMut<'_> {
         let elsewhere = has_settings.then(|| self.value_abroad(name, state.clone()));
         if let Some(room) = self.rooms.get(name)
             && let Some(group) = room.group
+            && !room.is_retiring
         {
             state.group = group.0;
             state.moved = room.moved.map_or(0, |transfer| transfer.0);

@@ -1,0 +1,241 @@
+//! When a class ends, and when the events that wait in a journal are merged (docs/decisions/events.md). Pure. Times are ms.
+
+use longspan_core::state::controls::resource::Control;
+use longspan_proto::control::{BacklogMerge, BacklogStatus, JournalStatus};
+
+/// A room that opened by itself ends when it has been empty for this long, in ms.
+const EMPTY_MS: u64 = 20_000;
+/// The same for a created room, which may have breaks.
+const CREATED_EMPTY_MS: u64 = 3_600_000;
+/// What has been due for longer than this happened without a controller.
+const OVERDUE_MS: u64 = 5_000;
+/// Edges that are connected deliver their backlogs within this time of each other.
+const QUIET_MS: u64 = 5_000;
+// limit: time for which late events wait for other edges, in ms | room | Those that come later make a class of their own, or join the running one
+const MAX_WAIT_MS: u64 = 300_000;
+
+/// What the leader knows of the nodes, for the journals of one group.
+#[derive(Debug, Default)]
+pub(super) struct Outlook {
+    /// All members of groups read the time of an end.
+    pub has_autonomy: bool,
+    pub is_just_back: bool,
+    pub is_any_edge_away: bool,
+}
+
+/// How a backlog is merged; none: more of it may come. `has_unseen_users`: some of the room's users are cut off.
+pub(super) fn merge(
+    backlog: BacklogStatus,
+    control: &Control,
+    outlook: &Outlook,
+    has_unseen_users: bool,
+    now_ms: u64,
+) -> Option<BacklogMerge> {
+    let is_late = backlog.delay_ms > 0;
+    let is_live = !is_late && now_ms.saturating_sub(backlog.since_ms) < OVERDUE_MS;
+    // After a short outage, an edge that is away is unlikely to have been part of it.
+    let wait_ms = backlog
+        .delay_ms
+        .saturating_mul(2)
+        .clamp(QUIET_MS, MAX_WAIT_MS);
+    let expects_more = is_late
+        && now_ms.abs_diff(backlog.first_late_ms) < wait_ms
+        && (outlook.is_any_edge_away || now_ms.abs_diff(backlog.last_late_ms) < QUIET_MS);
+    if expects_more || (outlook.is_just_back && !is_live) {
+        return None;
+    }
+    let one_class = BacklogMerge {
+        last_late_ms: backlog.last_late_ms,
+        ..BacklogMerge::default()
+    };
+    Some(match is_live && has_unseen_users {
+        true => one_class,
+        false => BacklogMerge {
+            empty_ms: EMPTY_MS,
+            created_empty_ms: match control.created_ms {
+                0 => EMPTY_MS,
+                _ => control
+                    .end_when_empty_ms
+                    .filter(|_| !is_live)
+                    .unwrap_or(CREATED_EMPTY_MS),
+            },
+            created_from_ms: control.created_ms,
+            created_until_ms: if control.is_created() {
+                u64::MAX
+            } else {
+                control.ended_ms
+            },
+            ..one_class
+        },
+    })
+}
+
+/// When a class that ends now would have ended with a controller; 0: about now.
+pub(super) fn overdue_end(status: &JournalStatus, control: &Control, now_ms: u64) -> u64 {
+    let was_ended = control.ended_ms > status.started_ms;
+    let limit_ms = match control.is_created() || (was_ended && control.created_ms > 0) {
+        true => control.end_when_empty_ms.unwrap_or(CREATED_EMPTY_MS),
+        false => EMPTY_MS,
+    };
+    let end_ms = (status.changed_ms + limit_ms).min(if was_ended {
+        control.ended_ms
+    } else {
+        u64::MAX
+    });
+    if end_ms + OVERDUE_MS < now_ms {
+        end_ms
+    } else {
+        0
+    }
+}
+
+/// Whether a room that ends when it is empty has had a class that no controller saw.
+pub(super) fn has_started_unseen(status: &JournalStatus, control: &Control) -> bool {
+    control.is_created()
+        && control.end_when_empty_ms.is_some()
+        && control.started_ms == 0
+        && status.is_empty
+        && status.started_ms >= control.created_ms
+        && !control.is_before_start(status.changed_ms.saturating_sub(EMPTY_MS))
+}
+
+/// Why the room ends now, if it does. Its participants leave first.
+pub(super) fn end_reason(
+    status: &JournalStatus,
+    control: &Control,
+    now_ms: u64,
+) -> Option<&'static str> {
+    if status.started_ms == 0 || !status.is_empty {
+        return None;
+    }
+    if control.ended_ms > status.started_ms {
+        return Some("ended");
+    }
+    let limit = match control.is_created() {
+        true => CREATED_EMPTY_MS,
+        false => EMPTY_MS,
+    };
+    (now_ms.saturating_sub(status.changed_ms) >= limit).then_some("empty")
+}
+
+/// The permissions that were set up to this time end with the class. Later ones were set for the next class.
+pub(super) fn permissions_end(status: &JournalStatus, control: &Control) -> u64 {
+    // `room end` has ended them itself, and a visit before the start time is not the class that they were set for.
+    match control.ended_ms > status.started_ms || control.is_before_start(status.changed_ms) {
+        true => 0,
+        false => status.changed_ms + EMPTY_MS,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_events_wait_for_other_edges_but_not_for_ever() {
+        for (delay_ms, is_any_edge_away, wait_ms) in [
+            (3_600_000, false, QUIET_MS),
+            (3_600_000, true, MAX_WAIT_MS),
+            (6_000, true, 12_000),
+        ] {
+            let backlog = BacklogStatus {
+                since_ms: 1,
+                first_late_ms: 1,
+                last_late_ms: 1,
+                delay_ms,
+            };
+            let outlook = Outlook {
+                is_any_edge_away,
+                ..Outlook::default()
+            };
+            let at = |now_ms| merge(backlog, &Control::default(), &outlook, true, now_ms);
+            assert_eq!(at(wait_ms), None);
+            assert_eq!(at(wait_ms + 1).unwrap().empty_ms, EMPTY_MS);
+        }
+    }
+
+    #[test]
+    fn a_break_ends_no_class_whose_users_are_cut_off() {
+        let rules = merge(
+            BacklogStatus::default(),
+            &Control::default(),
+            &Outlook::default(),
+            true,
+            0,
+        );
+        assert_eq!(rules, Some(BacklogMerge::default()));
+    }
+
+    #[test]
+    fn a_class_that_ended_in_an_outage_gets_its_true_time() {
+        let status = JournalStatus {
+            started_ms: 100,
+            changed_ms: 200,
+            ..JournalStatus::default()
+        };
+        for (created_ms, ended_ms, end_ms) in [
+            (0, 0, 200 + EMPTY_MS),
+            (50, 0, 200 + CREATED_EMPTY_MS),
+            (50, 90_000, 90_000),
+        ] {
+            let control = Control {
+                created_ms,
+                ended_ms,
+                ..Control::default()
+            };
+            assert_eq!(overdue_end(&status, &control, 24 * 3_600_000), end_ms);
+            assert_eq!(overdue_end(&status, &control, end_ms + 1), 0);
+        }
+    }
+
+    #[test]
+    fn permissions_for_the_next_class_outlast_the_end_of_this_one() {
+        let status = JournalStatus {
+            started_ms: 100,
+            changed_ms: 200,
+            ..JournalStatus::default()
+        };
+        for (created_ms, ended_ms, starts_ms, until_ms) in [
+            (0, 0, None, 200 + EMPTY_MS),
+            (50, 40, Some(150), 200 + EMPTY_MS),
+            (50, 0, Some(300), 0),
+            (160, 150, None, 0),
+        ] {
+            let control = Control {
+                created_ms,
+                ended_ms,
+                starts_ms,
+                ..Control::default()
+            };
+            assert_eq!(permissions_end(&status, &control), until_ms, "{control:?}");
+        }
+    }
+
+    #[test]
+    fn an_empty_room_ends_when_it_was_ended_or_has_been_empty_for_long() {
+        let mut status = JournalStatus {
+            started_ms: 100,
+            changed_ms: 200,
+            is_empty: true,
+            ..JournalStatus::default()
+        };
+        let control = |created_ms, ended_ms| Control {
+            created_ms,
+            ended_ms,
+            ..Control::default()
+        };
+        for (control, empty_ms, reason) in [
+            (control(0, 0), EMPTY_MS - 1, None),
+            (control(0, 0), EMPTY_MS, Some("empty")),
+            (control(50, 0), CREATED_EMPTY_MS - 1, None),
+            (control(50, 0), CREATED_EMPTY_MS, Some("empty")),
+            (control(50, 150), 0, Some("ended")),
+            (control(160, 150), 0, Some("ended")),
+            (control(50, 40), 0, None),
+        ] {
+            assert_eq!(end_reason(&status, &control, 200 + empty_ms), reason);
+        }
+        status.is_empty = false;
+        assert_eq!(end_reason(&status, &control(50, 150), 200), None);
+    }
+}
