@@ -20,6 +20,8 @@ import { parse, type FromEdge, type HistoryEntry, type Message, type ToEdge } fr
  */
 export const OPEN_MS = 3_000;
 export const WELCOME_MS = 5_000;
+/** How long a welcome is awaited once a second edge, or the same again, has said that the room's log is unavailable. */
+export const UNAVAILABLE_MS = 15_000;
 /** Idle time before a connection is pinged. `WAIT_MS` applies while a message is unacknowledged. */
 export const PING_MS = 2_000;
 export const WAIT_MS = 1_000;
@@ -62,6 +64,8 @@ export type RoomEvent =
   | { type: "goaway"; deadlineMs: number; alternatives: string[] }
   /** The room's members changed. Emitted after the `ev` or `state` event that carries the change. */
   | { type: "presence"; presence: Presence }
+  /** The room's message log cannot be reached, or can again. Media does not depend on it. */
+  | { type: "availability"; isAvailable: boolean }
   /** An error unrelated to any one message, such as an unavailable room or an expired session. */
   | { type: "error"; error: LongspanError };
 
@@ -101,6 +105,7 @@ export class Core {
   session: string;
   member: string | null = null;
   phase: Phase = "connecting";
+  isAvailable = true;
   private readonly outbox = new Outbox();
   private readonly edges = new EdgeSelector();
   private readonly outputs: Output[] = [];
@@ -265,7 +270,10 @@ export class Core {
         break;
       case "state": this.loaded(this.reader.piece(message)); break;
       case "gap": this.emit(this.reader.missed(message)); break;
-      case "ack": this.settle(this.outbox.ack(message.n, message.seq)); break;
+      case "ack":
+        this.settle(this.outbox.ack(message.n, message.seq));
+        this.setAvailable(true);
+        break;
       case "err": this.refused(link, message); break;
       case "goaway": this.goAway(link, message); break;
     }
@@ -280,6 +288,7 @@ export class Core {
     [this.active, this.candidate, this.replacing, this.refusals] = [link, null, null, 0];
     if (before) this.outputs.push({ do: "close", link: before.id });
     this.member = welcome.member;
+    this.setAvailable(true);
     if (!this.outbox.begin(this.now, welcome.n, welcome.limits)) {
       return this.renew(link, new LongspanError("session_expired", `the session expired: the room has its messages only up to number ${welcome.n}`));
     }
@@ -316,6 +325,12 @@ export class Core {
   private connectionError(link: Link, { error, message, limit }: Received<"err">): void {
     link.error = new LongspanError(error, message, limit);
     if (error === "session_expired") return this.renew(link, link.error);
+    if (error === "unavailable" && !this.active) {
+      // The edge itself works. A pause between connections would count as a leave.
+      if (!this.isAvailable) link.deadline = this.now + UNAVAILABLE_MS;
+      this.edges.succeeded();
+      this.setAvailable(false);
+    }
     this.outputs.push({ do: "tell", event: { type: "error", error: link.error } });
     if (isFinal(error) || (error === "token_expired" && !this.config.canRenewToken)) this.end(link.error);
   }
@@ -328,7 +343,15 @@ export class Core {
     else if (verdict === "renew") this.renew(link, error);
     else if (settled === null && verdict === "goes on" && message.error === "unavailable") {
       this.outputs.push({ do: "tell", event: { type: "error", error } });
+      this.setAvailable(false);
     }
+    // Only a message that is sent again can show that the log is back.
+    if (this.pending === 0) this.setAvailable(true);
+  }
+
+  private setAvailable(isAvailable: boolean): void {
+    if (isAvailable !== this.isAvailable) this.outputs.push({ do: "tell", event: { type: "availability", isAvailable } });
+    this.isAvailable = isAvailable;
   }
 
   /** Starts a new session on a new connection. What was received of the room is kept. */
@@ -376,6 +399,8 @@ export class Core {
         this.suspect(link);
       } else {
         if (!link.isOpened && !this.active) this.rtt.backOff();
+        // An edge does not answer a member that resumes before it has asked the log.
+        if (link.isOpened && !this.active) this.setAvailable(false);
         const silent = Math.round(this.now - link.lastReceived);
         this.lost(link, link.error ?? new LongspanError("silent", `no response from the edge for ${silent} ms`));
       }

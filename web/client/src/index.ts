@@ -94,6 +94,8 @@ export class Client {
   /** The sequence number of the latest message received. */
   get seq(): number { return this.core.reader.seq; }
   get phase(): Phase { return this.core.phase; }
+  /** False while the room's message log is known to be out of reach. Messages are queued meanwhile. */
+  get isAvailable(): boolean { return this.core.isAvailable; }
   /** The member's name, as the edge reports it; null before the first welcome. */
   get member(): string | null { return this.core.member; }
   /** The URL of the active edge. */

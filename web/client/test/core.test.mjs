@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ANSWER_MS, Core, OPEN_MS, PING_MS, SUSPECT_MS, WAIT_MS } from "../dist/core.js";
+import { ANSWER_MS, Core, OPEN_MS, PING_MS, SUSPECT_MS, UNAVAILABLE_MS, WELCOME_MS, WAIT_MS } from "../dist/core.js";
 import { MAX_QUEUED } from "../dist/outbox.js";
 import { Reader } from "../dist/reader.js";
 import { EARLY_PAUSE_MS, FULL_PAUSE_MS, startTime } from "../dist/refusals.js";
@@ -354,4 +354,16 @@ test("presence is read from the room's state", () => {
   const crowd = { count: 900, joins: 3, leaves: 1, sample: ["ann"] };
   play.hear(1, ev(3, { class: "state", topic: "presence", key: "presence", body: crowd }));
   assert.deepEqual(presences(), [{ count: 900, members: ["ann"], isWhole: false, joins: 3, leaves: 1 }]);
+});
+
+test("an unavailable log is reported once, the client stays connected, and it recovers by itself", () => {
+  const unavailable = { t: "err", error: "unavailable", message: "no leader" };
+  const play = new Play({ urls: [A] }).publish(1).open(1).hear(1, unavailable);
+  const changes = () => play.take("tell").filter(({ event }) => event.type === "availability").map(({ event }) => event.isAvailable);
+  play.until(WELCOME_MS + PAUSE_MS).open(2).hear(2, unavailable).until(play.now + UNAVAILABLE_MS - 1);
+  assert.deepEqual([changes(), play.take("open").length], [[false], 2]);
+  play.welcome(2).hear(2, { ...unavailable, n: 1 });
+  assert.deepEqual(changes(), [true, false]);
+  play.hear(2, { t: "ack", n: 1, seq: 1 });
+  assert.deepEqual([changes(), play.core.pending], [[true], 0]);
 });

@@ -49,6 +49,7 @@ export const chinese: Record<Key, string> = {
   live: "你已上台。", reconnecting: "连接已断开，正在重连…", left: "你已下台。",
 
   theClass: "课堂", chat: "聊天", people: "成员", board: "白板", poll: "投票",
+  chatUnavailable: "聊天、白板和投票暂时不可用，将自动恢复。音频和视频不受影响。",
   write: "发送给所有人", message: "消息", send: "发送", closeChat: "关闭聊天", openChat: "开启聊天", chatClosed: "老师已关闭聊天",
   gap: "第 {0}–{1} 条消息已过期。", roomLeft: "已与房间断开连接：{0}。", notDone: "操作失败：{0}",
   muteAll: "全体静音", unmuteAll: "解除全体静音", here: "{0} 人在线", yourName: "你的名字",

@@ -47,6 +47,7 @@ export const english = {
   live: "You are on stage.", reconnecting: "Connection lost. Reconnecting…", left: "You left the stage.",
 
   theClass: "Class", chat: "Chat", people: "People", board: "Board", poll: "Poll",
+  chatUnavailable: "Chat, the whiteboard and polls are unavailable, and will return automatically. Audio and video are not affected.",
   write: "Message everyone", message: "Message", send: "Send", closeChat: "Disable chat", openChat: "Enable chat", chatClosed: "The teacher has disabled chat",
   gap: "Messages {0}–{1} are no longer available.", roomLeft: "Disconnected from the room: {0}.", notDone: "Action failed: {0}",
   muteAll: "Mute all", unmuteAll: "Unmute all", here: "{0} here", yourName: "Your name",

@@ -5,7 +5,7 @@
 
 import * as schema from "../../client/src/classroom";
 import { type Client, connect, type Ev, isEarly, isFinal, isFull, type LongspanError, type Message, type Presence, type Replay, type ReplayEvent, RoomAdmin, startTime } from "../../client/src/index";
-import { byId, element } from "../shared/dom";
+import { byId, element, update } from "../shared/dom";
 import { holdsFocus } from "../shared/focus";
 import { Tabs } from "../shared/tabs";
 import { userToken } from "./api";
@@ -22,7 +22,7 @@ import { Moderation } from "./moderation";
 import { OwnStatus } from "./own-status";
 import { People } from "./people";
 import { PollTab } from "./poll";
-import { canTeach, isRoomAdmin, nameIn } from "./role";
+import { canTeach, identityIn, isRoomAdmin, nameIn } from "./role";
 import { rosterOf } from "./roster";
 import { t } from "./text";
 
@@ -90,6 +90,7 @@ export class Lesson implements LessonContext {
 
   get state(): Client["state"] { return this.replay?.state ?? this.liveState; }
   get liveState(): Client["state"] { return this.client?.state ?? new Map(); }
+  get hasMessages(): boolean { return this.client?.isAvailable ?? true; }
   get now(): number { return this.replay?.time ?? Date.now(); }
   get isTeacher(): boolean { return this.role.value === "teacher" && !this.replay; }
   get name(): string { return this.typedName.value.trim(); }
@@ -118,6 +119,7 @@ export class Lesson implements LessonContext {
         case "gap": return this.chat.live.note(t("gap", event.from, event.to));
         // A room that is new takes a moment; the client waits for it.
         case "error": return event.error.code === "unavailable" || isFinal(event.error.code) || isEarly(event.error.code) ? undefined : this.chat.live.note(event.error.message);
+        case "availability": if (!event.isAvailable) this.admitted(); break;
         case "presence": this.livePresent = event.presence; break;
         case "state":
           this.log = event.log;
@@ -217,11 +219,18 @@ export class Lesson implements LessonContext {
     if (schema.nameOf(this.liveState, this.me) !== name) this.client?.publish(schema.introduce(this.me)).catch(() => {});
   }
 
+  /** An edge has admitted this member, but no welcome will name it. A teacher needs a name for her stream. */
+  private admitted(): void {
+    this.refusal = null;
+    this.me ||= identityIn(userToken ?? "") || `m-${Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => (byte % 16).toString(16)).join("")}`;
+    if (this.names.length === 0) this.names.push(this.me);
+  }
+
   private connected(member: string | null, fatal: LongspanError | null): void {
     if (member !== null && this.client) {
       // `me` keeps the first name.
       this.me ||= member;
-      this.own ??= new OwnStatus(this.client, member);
+      this.own ??= new OwnStatus(this.client, this.me);
       if (!this.names.includes(member)) this.names.unshift(member);
     }
     byId("compose").dataset.member = member ?? "";
@@ -283,6 +292,9 @@ export class Lesson implements LessonContext {
       byId("refusal").hidden = refusal === null;
       byId("main").hidden = refusal !== null;
       if (refusal !== null) dialogById("choice").close();
+      const isUnavailable = !this.hasMessages && !this.replay;
+      byId("unavailable").hidden = !isUnavailable;
+      update(byId("unavailable"), isUnavailable ? [t("chatUnavailable")] : []);
       const isAllMuted = schema.muteOf(state)?.all ?? false;
       this.rule.hidden = group !== null || !(schema.isMuted(state, me) || (isTeacher && isAllMuted));
       this.rule.textContent = t(!isAllMuted ? "mutedYou" : isTeacher ? "mutedTeacher" : "muted");

@@ -25,7 +25,7 @@ import { Recordings } from "./recordings";
 import { Replays } from "./replays";
 import { mediaOf, recordedStreams } from "./roster";
 import { Stage, type StageTile } from "./stage";
-import { codecLimits, Leavers, programmesOf, type Tile, tilesOf } from "./stage-plan";
+import { codecLimits, Leavers, presentersOf, programmesOf, type Tile, tilesOf, withSpeakers } from "./stage-plan";
 import { Studio } from "./studio";
 import { city, t, translate } from "./text";
 
@@ -222,9 +222,11 @@ async function checkEdge(): Promise<void> {
 function show(): void {
   const { replay } = lesson;
   const known = replay ? null : liveRoom();
-  const onStage = schema.stageOf(lesson.state).map(({ member, stage }) => ({ member, stage: { ...stage, name: lesson.nameOf(member, stage.name) } }));
+  const announced = schema.stageOf(lesson.state).map(({ member, stage }) => ({ member, stage: { ...stage, name: lesson.nameOf(member, stage.name) } }));
+  const withMe = withSpeakers(announced, studio.isLive && lesson.isTeacher && !lesson.group ? [lesson.me] : []);
   const published = replay ? recordedStreams(replay.streams, lesson.roster) : known?.streams ?? [];
-  const streams = leavers.without(replay?.time ?? performance.now(), published.map(({ stream }) => stream), onStage);
+  const streams = leavers.without(replay?.time ?? performance.now(), published.map(({ stream }) => stream), withMe);
+  const onStage = withSpeakers(withMe, lesson.hasMessages || replay ? [] : presentersOf(streams));
   if (!onController) recordings.draw(liveRoom()?.recording, liveRoom()?.recording_interrupted ?? false);
   const { count, isWhole } = lesson.present;
   const { roster, me } = lesson;

@@ -1,6 +1,6 @@
 // What a token lets its user do, as far as the page needs to know. The edges check it. Pure.
 
-interface Claims { name?: unknown; video?: { hidden?: boolean; canPublishData?: boolean; roomAdmin?: boolean; canReplay?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
+interface Claims { sub?: unknown; name?: unknown; video?: { hidden?: boolean; canPublishData?: boolean; roomAdmin?: boolean; canReplay?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
 
 /** Whether a token is a teacher's: it lets its user call others on stage. Null: it does not say. */
 export const canTeach = (token: string) => hasGrant(token, "stage");
@@ -20,6 +20,12 @@ function hasGrant(token: string, wanted: string): boolean | null {
 export function nameIn(token: string): string {
   const claims = claimsOf(token);
   return typeof claims?.name === "string" && claims.video?.hidden !== true ? claims.name : "";
+}
+
+/** The name that edges give its member; "" if they choose one. */
+export function identityIn(token: string): string {
+  const identity = claimsOf(token)?.sub;
+  return typeof identity === "string" ? identity : "";
 }
 
 /** Whether the edges enforce its user's decisions. */

@@ -94,6 +94,24 @@ export function programmesOf(streams: readonly string[], stage: Situation["stage
   return streams.filter((stream) => !theirs.includes(stream) && !isOfGroup(stream));
 }
 
+/** The stage with these members too, who cannot announce themselves without the room's log. */
+export function withSpeakers(stage: Situation["stage"], members: readonly string[]): Situation["stage"] {
+  const missing = members.filter((member) => stage.every((other) => other.member !== member));
+  return [...stage, ...missing.map((member) => ({ member, stage: { audio: true, video: true } }))];
+}
+
+/** The members who publish both a camera and a screen. As programmes, only one of the two would be shown. */
+export function presentersOf(streams: readonly string[]): string[] {
+  return streams.filter((stream) => !isOfGroup(stream)).flatMap((stream) => {
+    try {
+      const member = decodeURIComponent(stream.replaceAll("~", "%"));
+      return streams.includes(screenOf(member)) ? [member] : [];
+    } catch {
+      return [];
+    }
+  });
+}
+
 const streamsOf = (stage: Situation["stage"]) => stage.flatMap(({ member }) => [streamOf(member), screenOf(member)]);
 
 /** A stream ends a moment after its member has left the stage. Meanwhile it must not count as a programme, and replace the lesson. */
