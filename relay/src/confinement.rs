@@ -11,6 +11,9 @@ use longspan_proto::{
 
 use crate::{engine::Engine, forward::Input, peer::Peer};
 
+/// The `group` in the opening of a call to a registry that is confined to the tenant which it names.
+pub(crate) const CONFINED: u64 = 1;
+
 /// Whether a neighbour may have anything to do with a room.
 pub(crate) fn check_room(peer: &Peer, room: &RoomName) -> Result<(), String> {
     match peer.certificate.tenant() {
@@ -23,8 +26,13 @@ pub(crate) fn check_room(peer: &Peer, room: &RoomName) -> Result<(), String> {
 pub(crate) fn check_call(peer: &Peer, open: &Open) -> Result<(), String> {
     let is_for_edges = matches!(
         open.verb,
-        Verb::Publish | Verb::State | Verb::KeyFrame | Verb::Meeting | Verb::Slide
-    );
+        Verb::Publish
+            | Verb::State
+            | Verb::KeyFrame
+            | Verb::Meeting
+            | Verb::Slide
+            | Verb::Participants
+    ) || (open.verb == Verb::Register && open.group == CONFINED);
     match is_confined(peer) && !(is_for_edges && open.crossed.len() == 1) {
         true => Err(refused(peer)),
         false => Ok(()),

@@ -16,10 +16,12 @@
 //! * [`quic`]: connections between neighbours; [`probe`]: probes beside them; `calls`: streams along a path.
 //! * [`pools`]: the limits that tenants share.
 //! * [`control`]: the session with the controllers; `rooms`: the rooms watched over it.
+//! * [`autonomy`]: classes without a controller; `registries`: its driver; `overlay`: what it adds to a room.
 //! * `tickets`: lets edges into the rooms that a controller gave them; `confinement`: keeps a tenant's edge to its tenant.
 //! * `engine`: runs the forwarding core; `shared`: the state that the tasks of a node share.
 //! * [`tls`] holds the certificates.
 
+pub mod autonomy;
 mod calls;
 mod config;
 mod confinement;
@@ -32,11 +34,13 @@ pub mod forward;
 mod inbox;
 pub mod neighbours;
 pub mod node;
+mod overlay;
 mod peer;
 mod peers;
 pub mod pools;
 pub mod probe;
 pub mod quic;
+mod registries;
 pub mod repair;
 mod revocation;
 mod room_log;

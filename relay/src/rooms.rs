@@ -1,4 +1,4 @@
-//! The rooms this node watches, and their state from the controllers.
+//! The rooms this node watches, and their state from the controllers and registries.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -15,13 +15,19 @@ use longspan_proto::{
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
-use crate::forward::RoomTickets;
+use crate::{forward::RoomTickets, overlay::Overlay};
 
-/// The state of a room; `None` until a controller has sent it.
+/// The state of a room; `None` until a controller or a registry has sent it.
 pub type RoomView = watch::Receiver<Option<Arc<control::RoomState>>>;
 
 #[derive(Default)]
 struct Entry {
+    /// What the controller has sent.
+    sent: Option<Arc<control::RoomState>>,
+    overlay: Overlay,
+    /// The last transfer of its log that a group has announced.
+    transfer: Option<TransferTarget>,
+    /// The result of those three.
     state: watch::Sender<Option<Arc<control::RoomState>>>,
     /// Signed tickets, each with the unsigned one whose place it takes.
     tickets: Vec<control::RoomTicket>,
@@ -37,6 +43,8 @@ struct State {
     next_watch: u64,
     /// Rooms with changes that the controller does not know: watched, left, or with other counts.
     dirty: BTreeSet<RoomName>,
+    /// Rooms that were watched, left or sent since [`Rooms::take_touched`].
+    touched: BTreeSet<RoomName>,
 }
 
 /// The watched rooms.
@@ -44,6 +52,7 @@ struct State {
 pub struct Rooms {
     state: Mutex<State>,
     pub(crate) changed: Notify,
+    pub(crate) touched: Notify,
 }
 
 /// A change to send to the controller.
@@ -65,6 +74,15 @@ impl Rooms {
     fn mark_dirty(&self, state: &mut State, room: &RoomName) {
         state.dirty.insert(room.clone());
         self.changed.notify_one();
+    }
+
+    fn touch(&self, state: &mut State, room: &RoomName) {
+        state.touched.insert(room.clone());
+        self.touched.notify_one();
+    }
+
+    pub(crate) fn take_touched(&self) -> BTreeSet<RoomName> {
+        std::mem::take(&mut self.lock().touched)
     }
 
     /// Changes since the last call. Counts of rooms in `hold` wait.
@@ -102,26 +120,57 @@ impl Rooms {
             );
             return;
         };
-        if let Some(entry) = self.lock().rooms.get(&RoomName { tenant, room }) {
-            entry.state.send_if_modified(|held| {
-                if let Some(held) = held
-                    && held.moved > new.moved
-                {
-                    (new.group, new.moved) = (held.group, held.moved);
-                    new.members.clone_from(&held.members);
-                }
-                if new.control.is_none() {
-                    new.control = held.as_ref().and_then(|held| held.control.clone());
-                }
-                let is_newer = held
-                    .as_ref()
-                    .is_none_or(|held| held.revision <= new.revision && **held != new);
-                if is_newer {
-                    *held = Some(Arc::new(new));
-                }
-                is_newer
-            });
+        let (name, mut state) = (RoomName { tenant, room }, self.lock());
+        let Some(entry) = state.rooms.get_mut(&name) else {
+            return;
+        };
+        if let Some(held) = &entry.sent {
+            if held.revision > new.revision {
+                return;
+            }
+            if held.moved > new.moved {
+                (new.group, new.moved) = (held.group, held.moved);
+                new.members.clone_from(&held.members);
+            }
+            if new.control.is_none() {
+                new.control.clone_from(&held.control);
+            }
         }
+        entry.sent = Some(Arc::new(new));
+        entry.publish(false);
+        self.touch(&mut state, &name);
+    }
+
+    /// Returns whether that is a change for the room's users.
+    pub(crate) fn set_overlay(&self, room: &RoomName, overlay: Overlay) -> bool {
+        let mut state = self.lock();
+        let entry = state
+            .rooms
+            .get_mut(room)
+            .filter(|entry| entry.overlay != overlay);
+        entry.is_some_and(|entry| {
+            let is_news = (&overlay.actions, overlay.overruled)
+                != (&entry.overlay.actions, entry.overlay.overruled);
+            entry.overlay = overlay;
+            entry.publish(is_news)
+        })
+    }
+
+    pub(crate) fn is_watched(&self, room: &RoomName) -> bool {
+        self.lock().rooms.contains_key(room)
+    }
+
+    /// The actions that apply to a watched room, the oldest first.
+    pub fn actions(&self, room: &RoomName) -> Vec<control::RoomAction> {
+        self.lock()
+            .rooms
+            .get(room)
+            .map_or_else(Vec::new, |entry| entry.overlay.actions.clone())
+    }
+
+    /// The state of a watched room as the controller has sent it.
+    pub(crate) fn sent(&self, room: &RoomName) -> Option<Arc<control::RoomState>> {
+        self.lock().rooms.get(room)?.sent.clone()
     }
 
     /// The state of a watched room, once it has arrived.
@@ -144,7 +193,7 @@ impl Rooms {
         else {
             return;
         };
-        if let Some(held) = self.get(&RoomName { tenant, room }) {
+        if let Some(held) = self.sent(&RoomName { tenant, room }) {
             self.update(control::RoomState {
                 revision: confirm.revision,
                 control: confirm.control,
@@ -156,26 +205,16 @@ impl Rooms {
 
     /// The group that kept a room's log announced that it was transferred to another group.
     pub fn moved(&self, room: &RoomName, moved: &TransferTarget) {
-        let state = self.lock();
-        let Some(entry) = state.rooms.get(room) else {
-            return;
-        };
-        entry.state.send_if_modified(|held| {
-            let Some(known) = held
+        if let Some(entry) = self.lock().rooms.get_mut(room)
+            && entry
+                .state
+                .borrow()
                 .as_ref()
-                .filter(|known| known.moved < moved.transfer_id)
-            else {
-                return false;
-            };
-            *held = Some(Arc::new(control::RoomState {
-                group: moved.group,
-                moved: moved.transfer_id,
-                digest: 0,
-                members: moved.nodes.iter().map(ToString::to_string).collect(),
-                ..control::RoomState::clone(known)
-            }));
-            true
-        });
+                .is_some_and(|known| known.moved < moved.transfer_id)
+        {
+            entry.transfer = Some(moved.clone());
+            entry.publish(false);
+        }
     }
 
     /// Takes a signed ticket for a room that is watched.
@@ -239,7 +278,7 @@ impl Rooms {
     pub fn held(&self, room: &RoomName) -> Option<(u64, u64)> {
         let state = self.lock();
         let entry = state.rooms.get(room)?;
-        let digest = entry.state.borrow().as_ref()?.digest;
+        let digest = entry.sent.as_ref()?.digest;
         let expires = entry.tickets.iter().map(|it| it.expires).min();
         Some((digest, expires.unwrap_or(0)))
     }
@@ -248,8 +287,7 @@ impl Rooms {
     pub fn highest(&self) -> (u64, u64) {
         let state = self.lock();
         let seen = state.rooms.values().filter_map(|entry| {
-            let held = entry.state.borrow();
-            let held = held.as_ref()?;
+            let held = entry.sent.as_ref()?;
             let generation = held.streams.iter().map(|s| s.generation).max();
             Some((generation.unwrap_or(0), held.revision))
         });
@@ -267,6 +305,30 @@ pub(crate) fn name(tenant: &str, room: &str) -> Option<RoomName> {
         tenant: Tenant::new(tenant).ok()?,
         room: Room::new(room).ok()?,
     })
+}
+
+impl Entry {
+    /// Returns whether it has notified the room's users: if the state has changed, or `is_news`.
+    fn publish(&self, is_news: bool) -> bool {
+        let Some(mut new) = self.overlay.apply(self.sent.as_deref()) else {
+            return false;
+        };
+        if let Some(moved) = self
+            .transfer
+            .as_ref()
+            .filter(|moved| new.moved < moved.transfer_id)
+        {
+            (new.group, new.moved) = (moved.group, moved.transfer_id);
+            new.members = moved.nodes.iter().map(ToString::to_string).collect();
+        }
+        let new = self
+            .sent
+            .clone()
+            .filter(|sent| **sent == new)
+            .unwrap_or_else(|| Arc::new(new));
+        self.state
+            .send_if_modified(|held| held.replace(new) != *held || is_news)
+    }
 }
 
 impl State {
@@ -307,6 +369,7 @@ impl RoomWatch {
         let view = entry.state.subscribe();
         if first {
             rooms.mark_dirty(&mut state, &room);
+            rooms.touch(&mut state, &room);
         }
         drop(state);
         RoomWatch {
@@ -350,6 +413,7 @@ impl Drop for RoomWatch {
         let last = entry.counts.is_empty();
         if last {
             state.rooms.remove(&self.room);
+            self.rooms.touch(&mut state, &self.room);
         }
         if last || counted {
             self.rooms.mark_dirty(&mut state, &self.room);
@@ -361,13 +425,15 @@ impl Drop for RoomWatch {
 /// while no controller was reachable), or their update is still on its way.
 pub const FORGOTTEN_AFTER: Duration = Duration::from_secs(3);
 
-/// A stream that a controller gave to a publisher.
+/// A stream that was granted to a publisher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Claim {
     /// The fencing number; part of the tracks' identity.
     pub generation: Generation,
     /// The HLS media sequence number of group 0.
     pub hls_base: u64,
+    /// The generation before it, as far as that is known.
+    pub previous: Generation,
 }
 
 /// Why a claim failed.

@@ -35,6 +35,7 @@ use crate::{
     peer::Peer,
     peers::Peers,
     quic::endpoint::Endpoint,
+    registries::hub::Hub,
     revocation::Revocations,
     room_log::RoomLog,
     rooms::{self, Rooms},
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     pub served: Served,
     pub passed_on: Tally,
     pub rooms: Arc<Rooms>,
+    pub autonomy: Hub,
     pub tickets: Tickets,
     pub control: Client,
     pub directory: watch::Sender<Arc<Directory>>,
@@ -114,6 +116,9 @@ impl Shared {
         let connected = connected.collect();
         let table = self.routes.borrow().clone();
         let directory = self.directory.borrow().clone();
+        let directory = self
+            .autonomy
+            .view(|core, _| core.routing_directory(directory));
         let me = (&self.config.node, self.config.role);
         if let Some(routes) = deriving.update(&table, &directory, me, connected) {
             self.engine.handle(Input::Routes(routes.clone()));
@@ -182,6 +187,12 @@ impl Shared {
         let permitted = self
             .tickets
             .check(&directory.ticket_keys, &request, unix_seconds());
+        let permitted = permitted.or_else(|why| {
+            self.autonomy
+                .view(|core, _| core.admits(room, ticket))
+                .then_some(())
+                .ok_or(why)
+        });
         if let Err(why) = &permitted {
             metrics::counter!("longspan_rejected_total", "reason" => "ticket").increment(1);
             if !peer.is_refused.swap(true, Ordering::Relaxed) {
@@ -246,7 +257,7 @@ impl Shared {
         });
         let cpu = (self.is_overloaded.load(Ordering::Relaxed))
             .then(|| "overloaded: short of CPU and limiting new work".to_owned());
-        [udp, cpu, self.control.warning()]
+        [udp, cpu, self.control.warning(self.autonomy.knowledge())]
             .into_iter()
             .flatten()
             .chain(self.other_warnings.lock().values().cloned())

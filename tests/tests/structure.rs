@@ -366,6 +366,8 @@ const PURE: &[&str] = &[
     "lib/telemetry/src/stalls.rs",
     "relay/monitor/src/overload/policy.rs",
     "relay/src/congestion",
+    "relay/src/autonomy",
+    "relay/src/overlay.rs",
     "relay/src/control/rotation.rs",
     "relay/src/control/session",
     "relay/src/dialer.rs",

@@ -176,6 +176,9 @@ pub enum Denied {
     /// The edge has not got the keys in the store since it started.
     #[error("cannot check the token because no controller responds; try again")]
     KeysUnavailable,
+    /// The room's settings are out of reach, or too old.
+    #[error("no controller responds, and {0}")]
+    SettingsUnavailable(String),
     /// The token has expired during the session.
     #[error("the token has expired; reconnect with a new one")]
     Expired,
@@ -289,7 +292,9 @@ impl Denied {
             Denied::Quota { .. } => "quota_exceeded",
             Denied::Forbidden(_) | Denied::KeyMismatch { .. } => "forbidden",
             Denied::KeyInvalid(_) => "stream_key_invalid",
-            Denied::KeyUnchecked(_) | Denied::KeysUnavailable => "unavailable",
+            Denied::KeyUnchecked(_) | Denied::KeysUnavailable | Denied::SettingsUnavailable(_) => {
+                "unavailable"
+            }
             Denied::Overloaded => "overloaded",
             Denied::TooManyConnections { .. } => "too_many_connections",
             Denied::TooManyRooms(_) => "too_many_rooms",

@@ -236,12 +236,21 @@ impl Rooms {
         permit.key = key;
         permit.address = Some(credential.address);
         permit.room = self.get(&permit.access.room).ok();
-        if let Some(room) = permit.room.as_ref().filter(|_| needs_control) {
-            room.known(RECONNECT_WAIT)
-                .await
-                .ok_or(Denied::KeysUnavailable)?;
-        } else if let Some(room) = permit.room.as_ref().filter(|_| self.node.has_controller()) {
-            room.known(CONTROLLER_WAIT).await;
+        if let Some(room) = &permit.room {
+            let has_controller = self.node.has_controller();
+            if needs_control || has_controller || self.node.knowledge().check().is_ok() {
+                room.settings(CONTROLLER_WAIT).await;
+            }
+            if !has_controller {
+                self.node
+                    .check_room(room.name())
+                    .map_err(Denied::SettingsUnavailable)?;
+            }
+            if needs_control {
+                room.settings(RECONNECT_WAIT - CONTROLLER_WAIT)
+                    .await
+                    .ok_or(Denied::KeysUnavailable)?;
+            }
         }
         self.check_control(&mut permit, false)?;
         Ok(permit)

@@ -126,7 +126,7 @@ impl Rooms {
             return Err(PathError::Expired);
         }
         let room = self.get(&name)?;
-        if room.known(room_wait).await.is_none() {
+        if room.settings(room_wait).await.is_none() {
             let room = name.room.to_string();
             return Err(PathError::Unavailable { room });
         }

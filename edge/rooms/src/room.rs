@@ -143,15 +143,40 @@ impl Room {
         &self.name
     }
 
-    /// Its state as the controllers report it; `None` until the first report.
+    /// Its state as controllers and registries report it; `None` until the first report.
     pub fn state(&self) -> watch::Receiver<Option<Arc<RoomState>>> {
         self.watch.state()
     }
 
-    /// Its state; waits at most `wait` for the first report.
+    /// Its state with all streams and edges; waits at most `wait` for that.
     pub async fn known(&self, wait: Duration) -> Option<Arc<RoomState>> {
+        self.wait_for(wait, |state| !state.is_partial).await
+    }
+
+    /// The same, as soon as it tells whether this stream is published.
+    pub async fn known_for(&self, stream: &Stream, wait: Duration) -> Option<Arc<RoomState>> {
+        self.wait_for(wait, |state| {
+            !state.is_partial || origin(state, stream).is_some()
+        })
+        .await
+    }
+
+    /// The same, as soon as it has the room's settings and bans.
+    pub async fn settings(&self, wait: Duration) -> Option<Arc<RoomState>> {
+        self.wait_for(wait, |_| true).await
+    }
+
+    async fn wait_for(
+        &self,
+        wait: Duration,
+        is_enough: impl Fn(&RoomState) -> bool,
+    ) -> Option<Arc<RoomState>> {
         let mut state = self.state();
-        let known = tokio::time::timeout(wait, state.wait_for(Option::is_some)).await;
+        let known = tokio::time::timeout(
+            wait,
+            state.wait_for(|state| state.as_deref().is_some_and(&is_enough)),
+        )
+        .await;
         known.ok()?.ok()?.clone()
     }
 

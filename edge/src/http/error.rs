@@ -160,6 +160,7 @@ impl From<Denied> for ApiError {
             | Denied::Overloaded
             | Denied::TooManyConnections { .. }
             | Denied::KeysUnavailable
+            | Denied::SettingsUnavailable(_)
             | Denied::KeyUnchecked(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         let mut error = ApiError::new(status, denied.slug(), denied.to_string());

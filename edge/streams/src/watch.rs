@@ -124,7 +124,7 @@ impl Streams {
             room: name, stream, ..
         } = selection;
         let room = self.rooms.get(name)?;
-        let Some(state) = room.known(self.limits.room_wait).await else {
+        let Some(state) = room.known_for(stream, self.limits.room_wait).await else {
             let room = name.room.to_string();
             return Err(WatchError::Unavailable { room });
         };
@@ -161,7 +161,7 @@ impl Streams {
 
     /// A stream's catalog, from its publisher's edge. `None` if it is not published, or does not arrive in time.
     pub async fn catalog(&self, room: &Room, stream: &Stream) -> Option<Arc<Catalog>> {
-        let state = room.known(self.limits.room_wait).await?;
+        let state = room.known_for(stream, self.limits.room_wait).await?;
         let origin = room.origin(&state, stream)?;
         self.catalogs
             .get(&self.node, room.name(), stream, &origin)

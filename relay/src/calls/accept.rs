@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use longspan_proto::wire::{
-    MAX_PATH, Writer,
+    MAX_PATH, Role, Writer,
     call::{CALL_STREAM, MAX_OPEN, MessageReader, Open, Reply, Status, Verb},
     peek_varint,
     ticket::{self, Terms},
@@ -144,6 +144,15 @@ fn check(shared: &Shared, peer: &Peer, open: &Open) -> Result<(), (Status, Strin
     if open.crossed.len() + open.path.len() >= MAX_PATH {
         return bad(format!("more than {MAX_PATH} nodes would be crossed"));
     }
+    // A registry checks each room itself.
+    if open.verb == Verb::Register {
+        if peer.role == Role::Edge && open.crossed.len() > 1 {
+            return bad(format!("{} registers for another edge", peer.node));
+        }
+        let checked = confinement::check_room(peer, &open.room)
+            .and_then(|()| confinement::check_call(peer, open));
+        return checked.map_err(|why| (Status::Forbidden, why));
+    }
     shared
         .permit(peer, &open.room, ticket::CALL, &open.ticket, false)
         .and_then(|()| confinement::check_call(peer, open))
@@ -162,7 +171,10 @@ fn check_residency(shared: &Shared, open: &Open) -> Result<(), String> {
         return Ok(());
     };
     let routes = shared.derived_routes.borrow().clone();
-    let reads = matches!(open.verb, Verb::State | Verb::Meeting | Verb::Slide);
+    let reads = matches!(
+        open.verb,
+        Verb::State | Verb::Meeting | Verb::Slide | Verb::Participants
+    );
     let crossed = open.crossed.iter().skip((!reads).into());
     let mut nodes = crossed.chain([&shared.config.node]);
     match nodes.find(|node| !terms.allow(routes.country(node))) {
@@ -201,7 +213,11 @@ async fn pass_on(
         Err(why) => return refuse(send, Status::Unreachable, why).await,
     };
     let early = reader.take_rest();
-    let count = |to: &Peer, bytes| shared.passed_on.add(&open.room, to, bytes);
+    let count = |to: &Peer, bytes| {
+        if open.verb != Verb::Register {
+            shared.passed_on.add(&open.room, to, bytes);
+        }
+    };
     count(&to, early.len());
     if !early.is_empty() && up.write(early).await.is_err() {
         send.reset(stream::UNWANTED);

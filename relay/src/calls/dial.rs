@@ -120,7 +120,9 @@ pub(super) fn sender(stream: SendStream, peer: &Peer, open: &Open) -> Sender {
     let verb = open.verb;
     let priority = match verb {
         Verb::Move => 0,
-        Verb::State | Verb::Meeting | Verb::Slide => urgency(Priority::State, 0),
+        Verb::State | Verb::Meeting | Verb::Slide | Verb::Register | Verb::Participants => {
+            urgency(Priority::State, 0)
+        }
         _ => urgency(Priority::Realtime, 0),
     };
     let _ = stream.set_priority(priority);

@@ -7,7 +7,9 @@ use std::{
 };
 
 use longspan_proto::{
-    control::{ClaimRequest, HeldStream, ReleaseRequest, nodes_client::NodesClient},
+    control::{
+        ClaimReply, ClaimRequest, HeldStream, Proposal, ReleaseRequest, nodes_client::NodesClient,
+    },
     ids::{Generation, NodeId, RoomName, Stream},
 };
 use parking_lot::{Mutex, MutexGuard};
@@ -16,6 +18,7 @@ use tonic::{Code, transport::Channel};
 
 use super::{connect::Controllers, last_good::LastGood, own_address::OwnAddress};
 use crate::{
+    autonomy::{Claimant, Knowledge},
     config::{BindError, Config},
     rooms::{Claim, ClaimError},
 };
@@ -97,9 +100,13 @@ impl Client {
     }
 
     /// What an operator should know of the session.
-    pub fn warning(&self) -> Option<String> {
+    pub fn warning(&self, knowledge: Knowledge) -> Option<String> {
         match (self.state(), self.via()) {
             _ if self.controllers.is_empty() => None,
+            (Err(why), _) if knowledge.check().is_ok() => Some(format!(
+                "no controller is reachable; running streams continue, and new ones can start for {} more minutes: {why}",
+                knowledge.remaining().as_secs().div_ceil(60)
+            )),
             (Err(why), _) => Some(format!(
                 "no controller is reachable; running streams continue, new ones cannot start: {why}"
             )),
@@ -113,6 +120,18 @@ impl Client {
     /// Whether the table in use is current: a controller sent it, and changes would arrive over the session.
     pub fn is_up_to_date(&self) -> bool {
         self.current.borrow().is_some() && self.has_table.load(Ordering::Relaxed)
+    }
+
+    /// Whether a controller has served this process, or none is configured.
+    pub fn has_had_controller(&self) -> bool {
+        self.controllers.is_empty() || self.has_table.load(Ordering::Relaxed)
+    }
+
+    /// Whether [`Client::claim`] has granted this generation of the stream, or an older one.
+    pub fn has_claimed(&self, room: &RoomName, stream: &Stream, generation: Generation) -> bool {
+        self.claimed()
+            .get(&(room.clone(), stream.clone()))
+            .is_some_and(|held| held.generation <= generation.0)
     }
 
     /// At most `limit` of the streams this node has claimed.
@@ -157,16 +176,20 @@ impl Client {
         }
     }
 
-    pub async fn claim(
+    pub async fn send_claim(
         &self,
         edge: &str,
-        room: &RoomName,
-        stream: &Stream,
-        identity: &str,
-    ) -> Result<Claim, ClaimError> {
+        claimant: &Claimant,
+        proposal: Option<Proposal>,
+    ) -> Result<ClaimReply, ClaimError> {
+        let Claimant {
+            room,
+            stream,
+            identity,
+        } = claimant;
         let claim = |mut session: Session| {
             let request = ClaimRequest {
-                proposal: None,
+                proposal,
                 session: session.id,
                 connection: session.connection,
                 edge: edge.into(),
@@ -177,8 +200,18 @@ impl Client {
             };
             async move { session.client.claim(request).await }
         };
+        self.request(claim).await
+    }
+
+    /// For a node without a valid snapshot: the controller chooses the generation.
+    pub async fn claim(&self, edge: &str, claimant: &Claimant) -> Result<Claim, ClaimError> {
         self.await_failover().await;
-        let reply = self.request(claim).await?;
+        let reply = self.send_claim(edge, claimant, None).await?;
+        let Claimant {
+            room,
+            stream,
+            identity,
+        } = claimant;
         let held = HeldStream {
             tenant: room.tenant.to_string(),
             room: room.room.to_string(),
@@ -190,6 +223,7 @@ impl Client {
         self.claimed().insert((room.clone(), stream.clone()), held);
         Ok(Claim {
             generation: Generation(reply.generation),
+            previous: Generation(reply.generation.saturating_sub(1)),
             hls_base: reply.hls_base,
         })
     }

@@ -23,7 +23,7 @@ use super::{
     session::{MAX_MESSAGE, Output, Session},
     status,
 };
-use crate::{directory::NodeInfo, quic, shared::Shared};
+use crate::{autonomy::Input, directory::NodeInfo, quic, shared::Shared};
 
 /// Messages that wait to be sent. A controller that takes none for [`SEND_TIMEOUT`] while the queue is full is left.
 const QUEUE: usize = 256;
@@ -108,11 +108,12 @@ async fn run(
         .max_decoding_message_size(MAX_MESSAGE)
         .max_encoding_message_size(MAX_MESSAGE);
     let (sender, outgoing) = mpsc::channel(QUEUE);
-    send(
-        &sender,
-        from_node::Message::Join(session.join(own_part(shared, addresses))),
-    )
-    .await?;
+    let mut join = session.join(own_part(shared, addresses));
+    shared
+        .autonomy
+        .view(|core, _| core.complete_join(&mut join));
+    join.streams.truncate(MAX_STREAMS);
+    send(&sender, from_node::Message::Join(join)).await?;
     let opened = client.session(ReceiverStream::new(outgoing));
     let limit = shared.control.controllers.pace().timeout(WELCOME_TIMEOUT);
     let mut incoming = tokio::time::timeout(limit, opened)
@@ -139,6 +140,10 @@ async fn run(
         id: welcome.session,
         connection: welcome.connection,
     }));
+    shared.autonomy.handle(Input::StoreDoubtful(
+        welcome.store.is_some_and(|store| store.is_unaccepted),
+    ));
+    shared.autonomy.handle(Input::Session(true));
 
     let (mut reports, mut peers) = (shared.reports.subscribe(), shared.peers.changes());
     let is_linked = |node: &NodeId| {
@@ -256,6 +261,10 @@ fn apply(
             shared.update_routes();
             shared.set_room(room);
         }
+        to_node::Message::Snapshot(change) => shared.autonomy.handle(Input::Snapshot(change)),
+        to_node::Message::Store(store) => shared
+            .autonomy
+            .handle(Input::StoreDoubtful(store.is_unaccepted)),
         to_node::Message::Ticket(ticket) => shared.rooms.give(ticket),
         to_node::Message::Groups(groups) => shared.set_groups(groups),
         to_node::Message::Tenancy(tenancy) => shared.pools.set_tenancy(tenancy),
@@ -292,8 +301,6 @@ fn apply(
         }
         // The session has used these.
         to_node::Message::Welcome(_)
-        | to_node::Message::Store(_)
-        | to_node::Message::Snapshot(_)
         | to_node::Message::Table(_)
         | to_node::Message::Directory(_)
         | to_node::Message::DirectoryPart(_)

@@ -23,7 +23,7 @@ mod tunnel;
 
 use std::sync::Arc;
 
-use crate::{quic, shared::Shared};
+use crate::{autonomy::Input, quic, shared::Shared};
 pub(crate) use own_address::NoAddress;
 use rotation::Rotation;
 use takeover::AnswerTimeout;
@@ -56,6 +56,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             Err(why) => why.into(),
         };
         client.current.send_replace(None);
+        shared.autonomy.handle(Input::Session(false));
         // Neighbours would take this node for the one that has the name.
         if ended.name_in_use && !shared.name_in_use.send_replace(true) {
             quic::close_all(&shared, b"another node has the same name");
@@ -119,6 +120,7 @@ async fn hold_session(
             () = advertise::changed(shared, &addresses) => connection,
         };
         was_welcomed |= client.current.send_replace(None).is_some();
+        shared.autonomy.handle(Input::Session(false));
     };
     driver::Ended {
         was_welcomed: was_welcomed || client.current.borrow().is_some(),

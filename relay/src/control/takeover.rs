@@ -20,7 +20,7 @@ use super::{
     rotation::{PING_INTERVAL, PING_TIMEOUT},
     tunnel::{Connection, connect},
 };
-use crate::shared::Shared;
+use crate::{autonomy::Input, shared::Shared};
 
 /// Between two attempts to connect: their first packets may be lost as well.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
@@ -109,6 +109,7 @@ pub(super) async fn replacement(
             },
         };
         answer_timeout.answered(took);
+        shared.autonomy.handle(Input::RoundTrip(took));
         sleep(pace.interval(PING_INTERVAL)).await;
     }
 }

@@ -100,6 +100,7 @@ impl Handle {
             "tracks": tracks,
             "failovers": failovers,
             "rooms": shared.rooms.len(),
+            "autonomy": self.autonomy(),
             "groups": self.groups().iter().map(group).collect::<Vec<_>>(),
             "table": {
                 "version": {"era": version.era, "election": version.election, "n": version.n},

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use longspan_clock::unix_time;
 use longspan_proto::{
     control::{EdgeLoad, GroupStatus, Groups, MoveStatus, Moves, RoomState, to_node},
-    ids::{Generation, Net, NodeId, RoomName, Stream, TrackId},
+    ids::{Net, NodeId, RoomName, TrackId},
     wire::{Role, Start, call::Open, call::Verb, ticket::Terms, transfer::TransferTarget},
 };
 use longspan_topology::graph;
@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use super::{
-    Call, CallError, Claim, ClaimError, Clock, Directory, Fixed, IncomingCall, IncomingQuery,
-    Publisher, RoomWatch, Session, Subscription, count_lost_packet, media::Subscribe,
+    Call, CallError, ClaimError, Clock, Directory, Fixed, IncomingCall, IncomingQuery, Publisher,
+    RoomWatch, Session, Subscription, count_lost_packet, media::Subscribe,
 };
 use crate::{
     calls, control,
@@ -95,6 +95,13 @@ impl Handle {
             let why = shared.control.state().err();
             let why = why.map_or_else(String::new, |why| format!("; {why}"));
             return Err(format!("not attached to any relay{why}"));
+        }
+        if shared.config.role == Role::Edge
+            && !shared.control.has_had_controller()
+            && let (Err(why), Err(unusable)) =
+                (shared.control.state(), shared.autonomy.knowledge().check())
+        {
+            return Err(format!("no controller is reachable, and {unusable}: {why}"));
         }
         Ok(())
     }
@@ -353,27 +360,6 @@ impl Handle {
     pub fn is_excluded_from(&self, room: &RoomState) -> bool {
         let country = graph::country(&self.shared.config.country);
         Terms::read(&room.media_ticket).is_ok_and(|terms| !terms.admit(Role::Edge, country))
-    }
-
-    /// Claims a stream for the publisher `identity` (empty: anonymous) at this node.
-    pub async fn claim(
-        &self,
-        room: &RoomName,
-        stream: &Stream,
-        identity: &str,
-    ) -> Result<Claim, ClaimError> {
-        let control = &self.shared.control;
-        control.claim(self.id(), room, stream, identity).await
-    }
-
-    /// Releases a stream of this generation or an older one. If that fails, the claim ends with this node's lease.
-    pub async fn release(
-        &self,
-        room: &RoomName,
-        stream: &Stream,
-        generation: Generation,
-    ) -> Result<(), ClaimError> {
-        self.shared.control.release(room, stream, generation).await
     }
 
     /// Replaces directory and table of a node without controllers (see [`super::Config::fixed`]). Later subscriptions

@@ -147,6 +147,21 @@ pub(super) fn describe() {
         Unit::Seconds,
         "Time from first suspecting a link until a track arrived over another path."
     );
+    describe_gauge!(
+        "longspan_snapshot_age_seconds",
+        Unit::Seconds,
+        "Time since a controller last confirmed this node's snapshot; absent while the node has none."
+    );
+    describe_gauge!(
+        "longspan_snapshot_remaining_seconds",
+        Unit::Seconds,
+        "For how much longer classes can start without a controller."
+    );
+    describe_gauge!(
+        "longspan_unrecorded_actions",
+        Unit::Count,
+        "Changes of rooms that were made without a controller and wait at this node."
+    );
     describe_gauge!("longspan_peers", Unit::Count, "Connected neighbours.");
     describe_counter!(
         "longspan_disconnects_total",
@@ -183,6 +198,13 @@ pub(super) async fn keep(shared: Arc<Shared>) {
         ticks.tick().await;
         let age = table_age.age(Instant::now(), shared.control.is_up_to_date());
         gauge!("longspan_config_age_seconds").set(age.as_secs_f64());
+        let knowledge = shared.autonomy.knowledge();
+        if let Some(age) = knowledge.age {
+            gauge!("longspan_snapshot_age_seconds").set(age.as_secs_f64());
+        }
+        gauge!("longspan_snapshot_remaining_seconds").set(knowledge.remaining().as_secs_f64());
+        let actions = shared.autonomy.view(|core, _| core.count_unrecorded());
+        gauge!("longspan_unrecorded_actions").set(actions as f64);
         let left = shared.endpoint.certificate.ends().as_secs_f64() - unix_time().as_secs_f64();
         gauge!("longspan_cert_expiry_seconds").set(left);
         let stats = shared.engine.view(|core| core.stats());

@@ -10,6 +10,7 @@
 //! # drop(handle); Ok(()) }
 //! ```
 
+mod autonomy;
 mod check;
 mod debug;
 mod handle;
@@ -38,6 +39,7 @@ use tokio_util::{
 };
 
 pub use crate::{
+    autonomy::{AutonomyStatus, Knowledge, RoomStatus},
     calls::call::{Call, CallError, CallReceiver, CallSender, IncomingCall},
     config::{BindError, Config, Fixed, Hooks, Io, Limits, NetConfig, WrapSocket, WrapStream},
     control::{
@@ -61,6 +63,7 @@ use crate::{
     forward::{self, Forwarder},
     peers::Peers,
     probe, quic,
+    registries::{self, hub::Hub},
     revocation::Revocations,
     shared::Shared,
     tables,
@@ -105,13 +108,15 @@ impl Node {
             Some(fixed) => fixed,
             None => last_good((&config.node, config.role), &control, &revocations),
         };
+        let rooms = Arc::<Rooms>::default();
         let shared = Arc::new(Shared {
             peers: Peers::new((config.node.clone(), config.role), config.limits.peers),
             choosing: Mutex::default(),
             drop_large_packets: Mutex::default(),
             served: Served::new(config.limits.waiting_calls),
             passed_on: Default::default(),
-            rooms: Arc::default(),
+            autonomy: Hub::new(&config, engine.clock(), rooms.clone()),
+            rooms,
             tickets: Tickets::default(),
             control,
             directory: watch::Sender::new(Arc::new(fixed.directory)),
@@ -208,6 +213,11 @@ impl Node {
         run(Box::pin(probe::divide_uplinks(shared.clone())));
         run(Box::pin(quic::follow_devices(shared.clone())));
         run(Box::pin(control::run(shared.clone())));
+        run(Box::pin(registries::driver::run(shared.clone())));
+        work.spawn(essential(
+            "snapshot",
+            registries::driver::keep_saved(shared.clone()),
+        ));
         run(Box::pin(keep_routes(shared.clone())));
         run(Box::pin(metrics::keep(shared.clone())));
         for service in self.services {

@@ -81,7 +81,7 @@ impl Rooms {
     ) -> Result<Choice<'_>, Denied> {
         let mut choice = self.steer(credential, action.clone()).await?;
         if let (None, Ok(room)) = (&choice.residency, self.get(&choice.room)) {
-            room.known(RECONNECT_WAIT).await;
+            room.settings(RECONNECT_WAIT).await;
             choice = self.steer(credential, action).await?;
         }
         self.steering.wait_for_loads().await;

@@ -47,9 +47,10 @@ impl Connection {
         let permit = permit.map_err(|denied| {
             // Encoders do not retry after `DENIED`.
             let code = match denied {
-                Denied::KeyUnchecked(_) | Denied::KeysUnavailable | Denied::TooManyRooms(_) => {
-                    REJECTED
-                }
+                Denied::KeyUnchecked(_)
+                | Denied::KeysUnavailable
+                | Denied::SettingsUnavailable(_)
+                | Denied::TooManyRooms(_) => REJECTED,
                 _ => DENIED,
             };
             self.reject(code, denied.slug(), denied)

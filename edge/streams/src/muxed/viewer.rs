@@ -69,7 +69,10 @@ impl Streams {
             selection.audio = None;
         }
         let seat = self.admit_viewer(permit)?;
-        self.rooms.get(&selection.room)?.known(FAILOVER_WAIT).await;
+        self.rooms
+            .get(&selection.room)?
+            .known_for(&selection.stream, FAILOVER_WAIT)
+            .await;
         // The state may have arrived after the viewer was authorized.
         if let Some(denied) = permit.ended().now_or_never() {
             return Err(denied.into());

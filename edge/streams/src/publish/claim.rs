@@ -8,7 +8,7 @@ use longspan_proto::{
     control::RoomState,
     ids::{Generation, RoomName, Stream},
 };
-use longspan_relay::node::FORGOTTEN_AFTER;
+use longspan_relay::node::{self, ClaimError, FORGOTTEN_AFTER};
 use longspan_rooms::{Room, clock::sleep_until_some, origin};
 use tokio::{
     sync::watch,
@@ -36,6 +36,8 @@ pub(super) struct Claim {
     forgotten_since: Option<Instant>,
     /// A new claim that is in flight. Media continues in the current generation meanwhile.
     reclaiming: Option<Claiming>,
+    /// A generation that the controller has granted instead of a proposed one.
+    granted: Generation,
     is_released: bool,
 }
 
@@ -48,7 +50,10 @@ struct Owner {
 }
 
 impl Owner {
-    async fn claim(self: Arc<Self>) -> Result<PublishedGeneration, Refused> {
+    async fn claim(
+        self: Arc<Self>,
+        answer: Option<Result<node::Claim, ClaimError>>,
+    ) -> Result<PublishedGeneration, Refused> {
         let Streams {
             node,
             publications,
@@ -61,6 +66,7 @@ impl Owner {
             rooms.get(&self.room)?,
             &self.stream,
             &self.identity,
+            answer,
         )
         .await
     }
@@ -81,16 +87,17 @@ impl Claim {
             identity,
         });
         Ok(Claim {
-            current: owner.clone().claim().await?,
+            current: owner.clone().claim(None).await?,
             owner,
             state: room.state(),
             forgotten_since: None,
             reclaiming: None,
+            granted: Generation(0),
             is_released: false,
         })
     }
 
-    /// Keeps the claim until it is lost for good. If the controllers forget it, claims the stream again, in a new
+    /// Keeps the claim until it is lost for good. If the controllers forget it or find it too low, continues in a new
     /// generation. Cancel-safe.
     pub(super) async fn keep(&mut self) -> End {
         loop {
@@ -108,6 +115,17 @@ impl Claim {
             }
             let own = self.current.generation;
             let named = self.named_generation();
+            let Owner {
+                streams,
+                room,
+                stream,
+                ..
+            } = &*self.owner;
+            if let Some(answer) = streams.node.take_overruled(room, stream, own) {
+                self.granted = answer.as_ref().map_or(own, |claim| claim.generation);
+                self.reclaiming = Some(self.owner.clone().claim(Some(answer)).boxed());
+                continue;
+            }
             if let Some(newer) = named.filter(|named| *named > own) {
                 return End::Superseded { own, newer };
             }
@@ -129,7 +147,7 @@ impl Claim {
                 }
                 () = sleep_until_some(self.forgotten_since.map(|since| since + FORGOTTEN_AFTER)) => {
                     self.forgotten_since = None;
-                    self.reclaiming = Some(self.owner.clone().claim().boxed());
+                    self.reclaiming = Some(self.owner.clone().claim(None).boxed());
                 }
             }
         }
@@ -161,7 +179,10 @@ impl Claim {
             return None;
         }
         let runtime = tokio::runtime::Handle::try_current().ok()?;
-        let (owner, mut generation) = (self.owner.clone(), self.current.generation);
+        let (owner, mut generation) = (
+            self.owner.clone(),
+            self.current.generation.max(self.granted),
+        );
         let reclaiming = self.reclaiming.take();
         let release = async move {
             if let Some(reclaiming) = reclaiming

@@ -11,7 +11,7 @@ use longspan_proto::{
     ids::{Generation, Stream, Track, TrackId},
     wire::{Flags, Frame, Priority},
 };
-use longspan_relay::node::{ClaimError, Handle, Publisher};
+use longspan_relay::node::{Claim, ClaimError, Handle, Publisher};
 use longspan_rooms::Room;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -59,20 +59,26 @@ pub(super) struct PublishedGeneration {
 }
 
 impl PublishedGeneration {
-    /// Claims the stream with a controller.
+    /// Claims the stream, unless there is an `answer` already.
     pub(super) async fn claim(
         node: &Handle,
         publications: &Arc<Publications>,
         in_room: Arc<Room>,
         stream: &Stream,
         identity: &str,
+        answer: Option<Result<Claim, ClaimError>>,
     ) -> Result<PublishedGeneration, Refused> {
         if stream.is_reserved() {
             return Err(Refused::Reserved(stream.to_string()));
         }
         let room = &in_room.name().clone();
         let slot = publications.reserve(&room.tenant)?;
-        let claim = node.claim(room, stream, identity);
+        let claim = async {
+            match answer {
+                Some(answer) => answer,
+                None => node.claim(room, stream, identity).await,
+            }
+        };
         let claim = match timeout(CLAIM_TIMEOUT, claim).await {
             Ok(Ok(claim)) => claim,
             Ok(Err(ClaimError::Held { message })) => return Err(Refused::Held(message)),
@@ -104,11 +110,13 @@ impl PublishedGeneration {
             ),
             extent: publications.history.begin(catalog_track.id()),
             generation,
-            hls_numbers: registration.continued_numbers().unwrap_or(HlsNumbers {
-                sequence: claim.hls_base,
-                discontinuity: None,
-                target: None,
-            }),
+            hls_numbers: registration
+                .continued_numbers(claim.previous)
+                .unwrap_or(HlsNumbers {
+                    sequence: claim.hls_base,
+                    discontinuity: None,
+                    target: None,
+                }),
             registration,
             grouper: Grouper::new(),
             newest_group: 0,

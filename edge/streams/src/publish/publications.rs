@@ -189,10 +189,10 @@ impl Registration {
 
     /// The HLS numbers that follow the previous generation, if that was published at this edge recently.
     /// (After a generation at another edge the stored numbers would be too low.)
-    pub(super) fn continued_numbers(&self) -> Option<HlsNumbers> {
+    pub(super) fn continued_numbers(&self, previous: Generation) -> Option<HlsNumbers> {
         let numbers = self.publications.numbers.lock();
         let stored = numbers.get(&self.key)?;
-        let follows = stored.generation.0 + 1 == self.generation.0;
+        let follows = stored.generation == previous;
         let age = stored.at.elapsed();
         (follows && age < NUMBERS_KEPT).then_some(HlsNumbers {
             target: stored.next.target.filter(|_| age < TARGET_KEPT),
@@ -281,7 +281,7 @@ mod tests {
         let publications = limited_to(9);
         let old = register(&publications, 1);
         assert_eq!(
-            (old.continued_numbers(), old.is_superseded()),
+            (old.continued_numbers(Generation(0)), old.is_superseded()),
             (None, false)
         );
         let next = HlsNumbers {
@@ -292,14 +292,20 @@ mod tests {
         old.store_next_numbers(next);
         let new = register(&publications, 2);
         assert_eq!(
-            (new.continued_numbers(), old.is_superseded()),
+            (new.continued_numbers(Generation(1)), old.is_superseded()),
             (Some(next), true)
         );
         new.store_next_numbers(next);
         drop((old, new));
         // Generation 3 was published at another edge.
-        assert_eq!(register(&publications, 4).continued_numbers(), None);
-        assert_eq!(register(&publications, 3).continued_numbers(), Some(next));
+        assert_eq!(
+            register(&publications, 4).continued_numbers(Generation(3)),
+            None
+        );
+        assert_eq!(
+            register(&publications, 3).continued_numbers(Generation(2)),
+            Some(next)
+        );
     }
 
     #[test]

@@ -39,8 +39,9 @@ impl Streams {
         permit: Permit,
         options: Options,
     ) -> Result<Admitted, Refused> {
-        // Without a controller the claim would fail later, when the client has left its old session.
-        if !(self.node.has_controller() && self.is_publishing(&permit).await?) {
+        // Without a controller or a snapshot the claim would fail later, when the client has left its old session.
+        let can_claim = self.node.has_controller() || self.node.knowledge().check().is_ok();
+        if !(can_claim && self.is_publishing(&permit).await?) {
             let publisher = self.publish(permit, options).await?;
             return Ok(Admitted::Claimed(Box::new(publisher)));
         }

@@ -143,7 +143,10 @@ impl Session {
                 self.view.set_directory(now, whole, is_linked);
             }
             to_node::Message::Table(table) => self.take_table(&table),
-            to_node::Message::Store(store) => self.view.set_store(now, Some(store)),
+            to_node::Message::Store(store) => {
+                self.view.set_store(now, Some(store));
+                self.view.apply(to_node::Message::Store(store));
+            }
             other => self.view.apply(other),
         }
         Ok(())

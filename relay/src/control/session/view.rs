@@ -147,7 +147,7 @@ impl View {
             return;
         };
         let guarded = self.safeguards.complete_room(&name, room);
-        let held = self.rooms.get(&name);
+        let held = self.rooms.sent(&name);
         let whole = held.and_then(|held| {
             self.omissions
                 .complete_room(guarded.as_ref().unwrap_or(room), &held)

@@ -1,0 +1,99 @@
+//! The relays of other edges as those register them, where the directory is outdated or lacks the edge.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use longspan_proto::{control::Registration, ids::NodeId, wire::Role};
+
+use super::{context::Context, io::Output};
+use crate::directory::{Directory, NodeInfo};
+
+#[derive(Default)]
+pub(super) struct Attachments {
+    by_edge: BTreeMap<NodeId, Vec<NodeId>>,
+    /// A directory, and the same with these attachments.
+    completed: Option<(Arc<Directory>, Arc<Directory>)>,
+}
+
+impl Attachments {
+    pub fn note(&mut self, cx: &mut Context, edge: &str, registration: &Registration) {
+        let Some(edge) = NodeId::new(edge).ok().filter(|edge| *edge != cx.me) else {
+            return;
+        };
+        let listed = cx.directory.get(&edge).map(|it| &it.attached);
+        if cx.contact.is_steady(cx.now.time)
+            && (listed.is_some() || registration.streams.is_empty())
+        {
+            return;
+        }
+        // Rooms learn of a change one after another, so relays are only added.
+        let mut relays = self
+            .by_edge
+            .get(&edge)
+            .or(listed)
+            .cloned()
+            .unwrap_or_default();
+        let known = relays.len();
+        for relay in registration
+            .attached
+            .iter()
+            .rev()
+            .filter_map(|relay| NodeId::new(relay).ok())
+        {
+            if !relays.contains(&relay)
+                && cx
+                    .directory
+                    .get(&relay)
+                    .is_some_and(|it| it.role == Role::Relay)
+            {
+                relays.insert(0, relay);
+            }
+        }
+        if relays.len() > known {
+            self.by_edge.insert(edge, relays);
+            self.changed(cx);
+        }
+    }
+
+    /// Forgets them once the directory is up to date. Returns whether there were any.
+    pub fn expire(&mut self, cx: &mut Context) -> bool {
+        let has_expired =
+            cx.contact.is_steady(cx.now.time) && !std::mem::take(&mut self.by_edge).is_empty();
+        if has_expired {
+            self.changed(cx);
+        }
+        has_expired
+    }
+
+    pub fn complete(&mut self, directory: Arc<Directory>) -> Arc<Directory> {
+        if self.by_edge.is_empty() {
+            return directory;
+        }
+        self.completed
+            .take_if(|(of, _)| !Arc::ptr_eq(of, &directory));
+        let (_, completed) = self.completed.get_or_insert_with(|| {
+            let mut completed = Directory::clone(&directory);
+            for (edge, relays) in &self.by_edge {
+                // An edge that is not listed counts as being where its relay is.
+                if let Some(site) = directory
+                    .get(edge)
+                    .or_else(|| directory.get(relays.first()?))
+                {
+                    let info = NodeInfo {
+                        id: edge.clone(),
+                        role: Role::Edge,
+                        attached: relays.clone(),
+                        ..site.clone()
+                    };
+                    completed.nodes.insert(edge.clone(), info);
+                }
+            }
+            (directory, Arc::new(completed))
+        });
+        completed.clone()
+    }
+
+    fn changed(&mut self, cx: &mut Context) {
+        self.completed = None;
+        cx.outputs.push_back(Output::Routes);
+    }
+}

@@ -1,0 +1,119 @@
+//! Claims, and what else a running node decides with or without a controller (docs/decisions/autonomy.md).
+
+use bytes::Bytes;
+use longspan_proto::{
+    control::RoomAction,
+    ids::{Generation, RoomName, Stream},
+};
+
+use super::handle::Handle;
+use crate::{
+    autonomy::{AutonomyStatus, Claimant, Knowledge},
+    registries::requests,
+    rooms::{Claim, ClaimError},
+};
+
+impl Handle {
+    /// Claims a stream for the publisher `identity` (empty: anonymous) at this node. See also [`Handle::take_overruled`].
+    pub async fn claim(
+        &self,
+        room: &RoomName,
+        stream: &Stream,
+        identity: &str,
+    ) -> Result<Claim, ClaimError> {
+        let claimant = Claimant {
+            room: room.clone(),
+            stream: stream.clone(),
+            identity: identity.to_owned(),
+        };
+        let knowledge = self.knowledge();
+        let Err(unusable) = knowledge.check() else {
+            return requests::claim(&self.shared, claimant).await;
+        };
+        match self.shared.control.claim(self.id(), &claimant).await {
+            Err(ClaimError::Unavailable(why)) if !knowledge.max_age.is_zero() => {
+                Err(ClaimError::Unavailable(format!("{unusable}; {why}")))
+            }
+            claimed => claimed,
+        }
+    }
+
+    /// The controller's answer, if it has refused a generation that is in use or granted another. The room's state notifies when there is one.
+    pub fn take_overruled(
+        &self,
+        room: &RoomName,
+        stream: &Stream,
+        generation: Generation,
+    ) -> Option<Result<Claim, ClaimError>> {
+        self.shared
+            .autonomy
+            .view(|core, _| core.take_overruled(room, stream, generation))
+    }
+
+    /// Releases a stream of this generation or an older one. If that fails, the claim ends with this node's lease.
+    pub async fn release(
+        &self,
+        room: &RoomName,
+        stream: &Stream,
+        generation: Generation,
+    ) -> Result<(), ClaimError> {
+        let shared = &self.shared;
+        match shared
+            .autonomy
+            .change(|core, now| core.release(now, room, stream, generation))
+        {
+            // It continues when the caller stops waiting.
+            Some(true) => drop(
+                tokio::spawn(requests::release(
+                    shared.clone(),
+                    room.clone(),
+                    stream.clone(),
+                    generation,
+                ))
+                .await,
+            ),
+            Some(false) if !shared.control.has_claimed(room, stream, generation) => {}
+            _ => shared.control.release(room, stream, generation).await?,
+        }
+        Ok(())
+    }
+
+    /// How far this node's snapshot can be relied on.
+    pub fn knowledge(&self) -> Knowledge {
+        self.shared.autonomy.knowledge()
+    }
+
+    /// Whether there is a session with a leader that is near. Its answers are exact, and as fast as a registry's.
+    pub fn should_wait_for_controller(&self) -> bool {
+        self.shared
+            .autonomy
+            .view(|core, _| core.should_wait_for_controller())
+    }
+
+    /// Refuses a room that no controller has sent, and whose settings are out of reach or too old.
+    pub fn check_room(&self, room: &RoomName) -> Result<(), String> {
+        self.shared
+            .autonomy
+            .view(|core, now| core.check_room(now, room))
+    }
+
+    /// An entry of the relays' snapshot. An error: no relay with a valid snapshot answers.
+    pub async fn look_up(&self, key: &str) -> Result<Option<Bytes>, String> {
+        requests::look_up(&self.shared.autonomy, key).await
+    }
+
+    /// Enforces and stores a change of a watched room, and passes it to the registries and later to a controller.
+    pub async fn act(&self, action: RoomAction) -> Result<(), String> {
+        requests::act(&self.shared, action).await
+    }
+
+    /// The actions that apply to a watched room, the oldest first. Its state notifies when they change.
+    pub fn actions(&self, room: &RoomName) -> Vec<RoomAction> {
+        self.shared.rooms.actions(room)
+    }
+
+    /// What this node reaches and carries, and for how long it can work without a controller.
+    pub fn autonomy(&self) -> AutonomyStatus {
+        self.shared.autonomy.view(|core, now| core.status(now))
+    }
+}

@@ -1,0 +1,164 @@
+//! Completes a room's state from the controller with what was decided near the room. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longspan_proto::control::{
+    RegisteredStream, Restriction, RoomAction, RoomControl, RoomState, StreamState,
+    room_action::Change,
+};
+
+/// What an edge knows of a room from registries and from its own users.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Overlay {
+    /// They apply unless the controller has sent newer ones.
+    pub settings: Option<RoomState>,
+    /// See [`RoomState::is_partial`].
+    pub is_partial: bool,
+    /// Each with its origin, the lowest generation first.
+    pub streams: Vec<(String, RegisteredStream)>,
+    /// This edge's streams for which the controller may announce another generation before it answers.
+    pub proposed: BTreeSet<(String, String)>,
+    /// Streams have ended up to these generations, whatever the controller has sent.
+    pub ended: BTreeMap<String, u64>,
+    pub edges: Vec<String>,
+    /// The oldest first.
+    pub actions: Vec<RoomAction>,
+    /// Counts the claims that the controller has overruled, whose publishers have to look.
+    pub overruled: u64,
+}
+
+impl Overlay {
+    pub fn apply(&self, sent: Option<&RoomState>) -> Option<RoomState> {
+        let mut room = match (sent, &self.settings) {
+            (Some(sent), Some(newer)) if newer.revision > sent.revision => {
+                with_settings(sent, newer)
+            }
+            (sent, settings) => sent.or(settings.as_ref())?.clone(),
+        };
+        room.is_partial = self.is_partial && sent.is_none();
+        room.streams.retain(|it| {
+            self.ended.get(&it.stream) < Some(&it.generation)
+                && !self
+                    .proposed
+                    .contains(&(it.origin.clone(), it.stream.clone()))
+        });
+        for (origin, stream) in &self.streams {
+            add_stream(&mut room, origin, stream);
+        }
+        if !self.edges.is_empty() {
+            room.edges.extend_from_slice(&self.edges);
+            room.edges.sort_unstable();
+            room.edges.dedup();
+        }
+        for action in &self.actions {
+            enforce(room.control.get_or_insert_default(), action);
+        }
+        Some(room)
+    }
+}
+
+fn with_settings(sent: &RoomState, settings: &RoomState) -> RoomState {
+    let mut room = RoomState {
+        streams: sent.streams.clone(),
+        edges: sent.edges.clone(),
+        ..settings.clone()
+    };
+    if sent.group != 0 && room.group != sent.group && room.moved <= sent.moved {
+        (room.group, room.moved, room.members) = (sent.group, sent.moved, sent.members.clone());
+    }
+    for stream in room
+        .streams
+        .iter_mut()
+        .filter(|_| settings.media_ticket != sent.media_ticket)
+    {
+        stream.ticket = settings.media_ticket.clone();
+    }
+    room
+}
+
+fn add_stream(room: &mut RoomState, origin: &str, new: &RegisteredStream) {
+    let state = StreamState {
+        stream: new.stream.clone(),
+        origin: origin.to_owned(),
+        generation: new.generation,
+        hls_base: new.hls_base,
+        claimed_ms: new.claimed_ms,
+        ticket: room.media_ticket.clone(),
+    };
+    match room
+        .streams
+        .binary_search_by(|known| known.stream.cmp(&new.stream))
+    {
+        Err(at) => room.streams.insert(at, state),
+        Ok(at) => {
+            let known = &mut room.streams[at];
+            if known.generation < new.generation && (new.is_settled || known.origin == origin) {
+                *known = state;
+            }
+        }
+    }
+}
+
+fn enforce(control: &mut RoomControl, action: &RoomAction) {
+    match &action.change {
+        Some(Change::Restrict(new)) => {
+            let all = &mut control.restrictions;
+            let at = all
+                .binary_search_by(|known| known.identity.cmp(&new.identity))
+                .unwrap_or_else(|at| {
+                    all.insert(
+                        at,
+                        Restriction {
+                            identity: new.identity.clone(),
+                            ..Restriction::default()
+                        },
+                    );
+                    at
+                });
+            restrict(&mut all[at], new, action.at_ms > control.ended_ms);
+        }
+        Some(Change::Stop(new)) => match control
+            .stopped
+            .iter_mut()
+            .find(|known| known.stream == new.stream)
+        {
+            Some(known) if known.stopped_ms < new.stopped_ms => known.clone_from(new),
+            Some(_) => {}
+            None => control.stopped.push(new.clone()),
+        },
+        Some(Change::End(until_ms)) if action.at_ms > control.ended_ms => {
+            control.ended_ms = action.at_ms;
+            control.closed_until_ms = control.closed_until_ms.max(*until_ms);
+            for restriction in &mut control.restrictions {
+                restriction.permissions = None;
+            }
+        }
+        Some(Change::StartRecording(id)) if control.recording.is_empty() => {
+            control.recording.clone_from(id)
+        }
+        Some(Change::StopRecording(id)) if control.recording == *id => {
+            control.recording.clear();
+            control.is_recording_interrupted = false;
+        }
+        _ => {}
+    }
+}
+
+/// Permissions last until their class ends.
+fn restrict(known: &mut Restriction, new: &Restriction, is_same_class: bool) {
+    known.removed_ms = known.removed_ms.max(new.removed_ms);
+    known.banned_until_ms = known.banned_until_ms.max(new.banned_until_ms);
+    let known = known.permissions.get_or_insert_default();
+    let set = new.permissions.unwrap_or_default();
+    let is_reset = new.permissions == Some(Default::default());
+    let all = [
+        (&mut known.audio, set.audio),
+        (&mut known.video, set.video),
+        (&mut known.messages, set.messages),
+    ];
+    for (known, set) in all.into_iter().filter(|_| is_same_class) {
+        // A removal takes a user off stage, and leaves a mute.
+        known.take_if(|is_allowed| is_reset || (*is_allowed && new.removed_ms > 0));
+        *known = set.or(*known);
+    }
+}
