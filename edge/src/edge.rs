@@ -107,6 +107,7 @@ impl Edge {
         }
         let (http_url, rtmp_url) = (node.http_url.clone(), node.rtmp_url.clone());
         let region = node.region.clone();
+        let events_dir = node.data_dir.as_ref().map(|dir| dir.join("events"));
         let node = Node::bind(node).await?;
         let config = longspan_rooms::Config {
             auth,
@@ -127,7 +128,7 @@ impl Edge {
         let external = external_ice;
         let ice = Arc::new(IceServers { turn, external });
         let livekit = longspan_livekit::Service::new(streams.clone(), webrtc.clone(), ice.clone());
-        let messages = Messages::new(rooms.clone(), limits.messages);
+        let messages = Messages::new(rooms.clone(), limits.messages, events_dir);
         // Before the recorder, which answers for all jobs that are left.
         longspan_rtmp::serve_restreams(&streams);
         let ffmpeg = transcoding.ffmpeg.clone();

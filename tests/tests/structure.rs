@@ -146,7 +146,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "messages",
             vec![
-                "clock", "proto", "task", "relay", "roomlog", "access", "rooms",
+                "files", "clock", "proto", "task", "relay", "roomlog", "access", "rooms",
             ],
         ),
         (
@@ -462,6 +462,7 @@ const PURE: &[&str] = &[
     "edge/livekit/src/subscriptions.rs",
     "edge/livekit/src/wire.rs",
     "edge/messages/src/batching.rs",
+    "edge/messages/src/events/queue.rs",
     "edge/messages/src/leader_discovery.rs",
     "edge/messages/src/member.rs",
     "edge/messages/src/outbox.rs",

@@ -1,215 +1,241 @@
-//! Reports joins, leaves and streams to the journals of their rooms: the driver of [`Reporter`].
+//! Reports joins, leaves and streams to the journals of their rooms, and keeps them on disk during an outage.
+//!
+//! * `queue`: one room's events. `report`: sends them. `files`: stores them.
+
+mod files;
+mod queue;
+mod report;
 
 use std::{
     collections::HashMap,
-    convert::Infallible,
+    io,
+    path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use longspan_clock::unix_ms;
 use longspan_proto::{
-    control::RoomEvent,
-    features::EVENTS,
+    control::{Erasure, RoomEvent},
     ids::{RoomName, SessionId},
-    wire::{
-        Role,
-        call::Verb,
-        room::{Answer, Leadership},
-    },
 };
-use longspan_relay::node::Call;
 use longspan_roomlog::journal::Reporter;
 use longspan_rooms::{Room, Rooms, roster::Change};
 use longspan_task::essential;
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
+    task::spawn_blocking,
     time::{sleep, timeout},
 };
+use tokio_util::task::TaskTracker;
 
-use crate::{
-    leader::{self, Leader, LeaderError},
-    leader_discovery::LeaderDiscovery,
-    outbox,
-};
+use self::{files::Files, queue::Queue, report::RoomEvents};
 
-/// Events are gathered for this long, so that a burst of joins takes few entries of the log.
-const BATCH_DELAY: Duration = Duration::from_millis(100);
-/// The interval of heartbeats, and how long an answer may take before another relay is tried.
-const HEARTBEAT: Duration = Duration::from_secs(2);
-/// After this long without an answer, only who is still present remains to be reported.
-const PATIENCE: Duration = Duration::from_secs(3_600);
 /// How long an edge that stops tries to report that its users have left.
 const LAST_REPORT: Duration = Duration::from_secs(1);
+/// The pause between two rounds of writing. A crash loses the events since the last one.
+const SAVE_INTERVAL: Duration = Duration::from_millis(250);
+/// How often events without an answer are checked for their expiry.
+const EXPIRY_CHECK: Duration = Duration::from_secs(60);
 
-/// The reporters of all rooms with participants, streams or unreported events.
+/// The events of all rooms with participants, streams or unreported events.
 pub(crate) struct Events {
     rooms: Weak<Rooms>,
-    reporters: Mutex<HashMap<RoomName, Arc<RoomEvents>>>,
+    reporters: Mutex<Reporters>,
+    reporting: TaskTracker,
+    /// Locked before anything else, and only on threads that may block.
+    files: Option<Mutex<Files>>,
 }
 
-struct RoomEvents {
-    rooms: Arc<Rooms>,
-    room: Arc<Room>,
-    reporter: Mutex<Reporter>,
-    queued: Notify,
-    answered: Notify,
+#[derive(Default)]
+struct Reporters {
+    /// By the numbers of their files, with those of earlier processes.
+    all: HashMap<u64, Arc<RoomEvents>>,
+    /// Those that get new events.
+    current: HashMap<RoomName, Arc<RoomEvents>>,
 }
 
 impl Events {
-    /// Reports from now on, until the edge stops.
-    pub fn start(rooms: &Arc<Rooms>) {
+    /// Reports from now on, until the edge stops; also what an earlier process has left in `dir`.
+    pub fn start(rooms: &Arc<Rooms>, dir: Option<PathBuf>) -> Arc<Events> {
+        let (files, found) = dir.map(Files::open).unzip();
         let events = Arc::new(Events {
             rooms: Arc::downgrade(rooms),
             reporters: Mutex::default(),
+            reporting: TaskTracker::new(),
+            files: files.map(Mutex::new),
         });
-        let observer = move |room: &Arc<Room>, change| events.push(room, change);
-        rooms.observe(Box::new(observer));
+        for (id, stored) in found.unwrap_or_default() {
+            if let (Ok(tenant), Ok(room)) = (stored.tenant.parse(), stored.room.parse()) {
+                let queue = Queue::restore(rooms.node.id().clone(), stored);
+                let all = &mut events.reporters.lock().all;
+                all.insert(
+                    id,
+                    events.spawn(rooms, id, RoomName { tenant, room }, queue),
+                );
+            }
+        }
+        let saving = events.clone().keep_saving(rooms.clone());
+        rooms.tasks.spawn(essential("stored events", saving));
+        let observer = events.clone();
+        rooms.observe(Box::new(move |room, change| observer.push(room, change)));
+        events
+    }
+
+    /// Erases unreported events, also on disk.
+    pub async fn erase(self: &Arc<Self>, erasures: &[Erasure]) -> Result<(), String> {
+        let mut is_affected = false;
+        for room in self.all().values() {
+            for erasure in erasures
+                .iter()
+                .filter(|erasure| erasure.covers_room(&room.name))
+            {
+                room.queue.lock().erase(erasure);
+                is_affected = true;
+            }
+        }
+        self.save()
+            .await
+            .or_else(|why| if is_affected { Err(why) } else { Ok(()) })
+    }
+
+    fn all(&self) -> HashMap<u64, Arc<RoomEvents>> {
+        self.reporters.lock().all.clone()
     }
 
     fn push(self: &Arc<Self>, room: &Arc<Room>, change: Change) {
         let Some(rooms) = self.rooms.upgrade().filter(|it| !it.stop.is_cancelled()) else {
             return;
         };
-        let mut reporters = self.reporters.lock();
-        let of_room = reporters.entry(room.name().clone()).or_insert_with(|| {
+        let (event, has_controller) = (event(room, change), rooms.node.has_controller());
+        let Reporters { all, current } = &mut *self.reporters.lock();
+        let of_room = current.entry(room.name().clone()).or_insert_with(|| {
             let reporter = Reporter::new(rooms.node.id().clone(), SessionId(rand::random()));
-            let of_room = Arc::new(RoomEvents {
-                rooms: rooms.clone(),
-                room: room.clone(),
-                reporter: Mutex::new(reporter),
-                queued: Notify::new(),
-                answered: Notify::new(),
-            });
-            let run = self.clone().run(of_room.clone());
-            rooms.tasks.spawn(essential("room events", run));
+            let id = rand::random();
+            let of_room = self.spawn(&rooms, id, room.name().clone(), Queue::new(reporter));
+            all.insert(id, of_room.clone());
             of_room
         });
-        of_room.reporter.lock().push(event(room, change));
+        of_room.queue.lock().push(unix_ms(), event, has_controller);
         of_room.queued.notify_one();
     }
 
-    async fn run(self: Arc<Self>, room: Arc<RoomEvents>) {
+    fn spawn(
+        self: &Arc<Self>,
+        rooms: &Arc<Rooms>,
+        id: u64,
+        name: RoomName,
+        queue: Queue,
+    ) -> Arc<RoomEvents> {
+        let room = Arc::new(RoomEvents {
+            rooms: rooms.clone(),
+            name,
+            queue: Mutex::new(queue),
+            queued: Notify::new(),
+            answered: Notify::new(),
+        });
+        let run = self
+            .reporting
+            .track_future(self.clone().run(id, room.clone()));
+        rooms.tasks.spawn(essential("room events", run));
+        room
+    }
+
+    async fn run(self: Arc<Self>, id: u64, room: Arc<RoomEvents>) {
         let stopped = async {
             room.rooms.stop.cancelled().await;
-            let now_ms = unix_ms();
-            room.reporter.lock().end_all(now_ms, "edge_stopped");
+            room.queue.lock().end_all(unix_ms());
             room.queued.notify_one();
             sleep(LAST_REPORT).await;
         };
         let finished = async {
-            while !self.remove_if_finished(&room) {
-                if timeout(PATIENCE, room.answered.notified()).await.is_err() {
-                    tracing::warn!(room = %room.room.name(), "dropping events: the room's log has no leader");
-                    room.reporter.lock().forget_queued();
-                }
+            while !self.remove_if_finished(id, &room) {
+                let _ = timeout(EXPIRY_CHECK, room.answered.notified()).await;
             }
         };
         tokio::select! {
-            () = room.report() => {}
+            biased;
             () = finished => {}
-            () = stopped => drop(self.reporters.lock().remove(room.room.name())),
+            () = stopped => {}
+            () = room.report() => {}
         }
     }
 
-    fn remove_if_finished(&self, room: &RoomEvents) -> bool {
-        let mut reporters = self.reporters.lock();
-        let is_finished = room.reporter.lock().is_finished();
-        if is_finished {
-            reporters.remove(room.room.name());
+    fn remove_if_finished(&self, id: u64, room: &Arc<RoomEvents>) -> bool {
+        let Reporters { all, current } = &mut *self.reporters.lock();
+        let mut queue = room.queue.lock();
+        if queue.has_expired(unix_ms()) {
+            tracing::warn!(room = %room.name, "dropping events: the room's log has no leader");
+            queue.forget(unix_ms());
         }
-        is_finished
-    }
-}
-
-impl RoomEvents {
-    /// Never returns.
-    async fn report(&self) {
-        while self.has_older_relays() {
-            self.reporter.lock().forget_queued();
-            self.answered.notify_one();
-            let _ = timeout(HEARTBEAT, self.queued.notified()).await;
-            sleep(BATCH_DELAY).await;
-        }
-        let mut view = self.room.state();
-        loop {
-            let group = leader::group(&mut view).await;
-            tokio::select! {
-                () = leader::group_changed(group, &mut view) => {}
-                () = self.report_to_group(group) => {}
+        if queue.is_finished() {
+            all.remove(&id);
+            if current
+                .get(&room.name)
+                .is_some_and(|other| Arc::ptr_eq(other, room))
+            {
+                current.remove(&room.name);
             }
         }
+        queue.is_finished()
     }
 
-    /// Any relay may become a member of the room's group, by a repair or a move.
-    fn has_older_relays(&self) -> bool {
-        let directory = self.rooms.node.directory().borrow().clone();
-        let mut nodes = directory.nodes.values();
-        nodes.any(|node| node.role == Role::Relay && !EVENTS.is_in(node.features))
+    async fn keep_saving(self: Arc<Self>, rooms: Arc<Rooms>) {
+        while timeout(SAVE_INTERVAL, rooms.stop.cancelled())
+            .await
+            .is_err()
+        {
+            rooms.node.set_warning("events", self.save().await.err());
+        }
+        self.reporting.close();
+        self.reporting.wait().await;
+        if let Err(why) = self.save().await {
+            tracing::warn!("{why}");
+        }
+        // They refer to the rooms, which refer to this.
+        *self.reporters.lock() = Reporters::default();
     }
 
-    /// Calls the group's leader, and the next one whenever it is lost. Never returns.
-    async fn report_to_group(&self, group: u64) {
-        let (node, name, view) = (&self.rooms.node, self.room.name(), self.room.state());
-        let mut discovery = LeaderDiscovery::default();
-        loop {
-            let members = leader::group_members(&view);
-            if let Some(member) = discovery.next(&members) {
-                let lost = match Leader::call(node, name, Verb::Publish, member, group).await {
-                    Ok((call, _)) => {
-                        let Err(lost) = self.exchange(call, &mut discovery).await;
-                        discovery.lost(node.clock().now());
-                        lost
-                    }
-                    Err(lost) => lost,
-                };
-                tracing::debug!(room = %name, %lost, "reporting events to another member of the placement group");
-                match lost {
-                    LeaderError::NotLeading(leader) => {
-                        discovery.redirected(node.clock().now(), leader)
-                    }
-                    LeaderError::Moved(moved) => node.room_moved(name, &moved),
-                    _ => {}
-                }
-            }
-            if let Some(pause) = discovery.pause(members.len()) {
-                sleep(pause.mul_f64(rand::random_range(0.5..=1.0))).await;
-            }
+    async fn save(self: &Arc<Self>) -> Result<(), String> {
+        if self.files.is_none() {
+            return Ok(());
         }
+        let events = self.clone();
+        let saved = spawn_blocking(move || events.update_files()).await;
+        saved
+            .unwrap_or_else(|why| Err(why.into()))
+            .map_err(|why| format!("cannot store unreported events in data.dir: {why}"))
     }
 
-    /// Sends one request at a time until the call fails.
-    async fn exchange(
-        &self,
-        mut call: Call,
-        discovery: &mut LeaderDiscovery,
-    ) -> Result<Infallible, LeaderError> {
-        let invalid = |why: longspan_proto::wire::Error| LeaderError::Protocol(why.to_string());
-        loop {
-            let request = outbox::encode(&self.reporter.lock().request());
-            let answer = timeout(HEARTBEAT, async {
-                call.send(request).await?;
-                call.recv().await
-            });
-            let body = answer
-                .await
-                .map_err(|_| LeaderError::Timeout(HEARTBEAT))??;
-            let body = body.ok_or(LeaderError::NotLeading(None))?;
-            match Leadership::decode(body.clone()).map_err(invalid)? {
-                Some(Leadership::NotLeading { node }) => return Err(LeaderError::NotLeading(node)),
-                Some(Leadership::Transferred(moved)) => return Err(LeaderError::Moved(moved)),
-                _ => {}
+    /// While controllers and journals answer, no name is written to the disk.
+    fn update_files(&self) -> io::Result<()> {
+        let Some((files, rooms)) = self.files.as_ref().zip(self.rooms.upgrade()) else {
+            return Ok(());
+        };
+        let (mut files, mut all, mut result) = (files.lock(), self.all(), Ok(()));
+        let has_autonomy = rooms.node.knowledge().age.is_some();
+        let is_alone = !rooms.node.has_controller() || rooms.stop.is_cancelled();
+        all.retain(|id, room| {
+            let mut queue = room.queue.lock();
+            let is_kept =
+                (has_autonomy || files.has(*id)) && (is_alone || queue.is_at_risk(unix_ms()));
+            if !is_kept {
+                queue.lost_file();
             }
-            let answer = Answer::decode(body).map_err(invalid)?;
-            self.reporter.lock().answered(&answer);
-            self.answered.notify_one();
-            discovery.found();
-            if !self.reporter.lock().has_report() {
-                let _ = timeout(HEARTBEAT, self.queued.notified()).await;
-            }
-            sleep(BATCH_DELAY).await;
+            is_kept
+        });
+        for id in files.ids().into_iter().filter(|id| !all.contains_key(id)) {
+            result = result.and(files.remove(id));
         }
+        for (id, room) in all {
+            let stored = room.queue.lock().poll_write(unix_ms(), &room.name);
+            if let Some(Err(why)) = stored.map(|stored| files.write(id, &stored)) {
+                room.queue.lock().lost_file();
+                result = Err(why);
+            }
+        }
+        result
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -96,8 +97,8 @@ pub enum JoinRefused {
 }
 
 impl Messages {
-    /// Its tasks end when the edge stops.
-    pub fn new(rooms: Arc<Rooms>, limits: Limits) -> Arc<Messages> {
+    /// Its tasks end when the edge stops. `events_dir` keeps the events that cannot be reported yet.
+    pub fn new(rooms: Arc<Rooms>, limits: Limits, events_dir: Option<PathBuf>) -> Arc<Messages> {
         describe_histogram!(
             "longspan_log_ack_seconds",
             Unit::Seconds,
@@ -108,11 +109,11 @@ impl Messages {
             Unit::Count,
             "Gaps in a room's message log reported to members"
         );
-        Events::start(&rooms);
+        let events = Events::start(&rooms, events_dir);
         let hubs = Arc::<Hubs>::default();
         let erasures =
             (rooms.node).queries_for(|request| matches!(request, Request::EraseViews(_)));
-        let erase = essential("view erasure", erase_views(erasures, hubs.clone()));
+        let erase = essential("view erasure", erase_views(erasures, hubs.clone(), events));
         (rooms.tasks).spawn(rooms.stop.clone().run_until_cancelled_owned(erase));
         let known = Arc::downgrade(&hubs);
         let send = move |envelope| {
@@ -287,15 +288,25 @@ impl Messages {
 }
 
 /// Unloads the views of erased rooms. The log announces an erasure too, but a member could join before that arrives.
-async fn erase_views(mut queries: mpsc::Receiver<IncomingQuery>, hubs: Arc<Hubs>) {
+/// Also erases unreported events.
+async fn erase_views(
+    mut queries: mpsc::Receiver<IncomingQuery>,
+    hubs: Arc<Hubs>,
+    events: Arc<Events>,
+) {
     while let Some(IncomingQuery { request, responder }) = queries.recv().await {
         if let Request::EraseViews(all) = request {
-            let is_erased = |room| all.erasures.iter().any(|erasure| erasure.covers_room(room));
+            let is_erased = |room| {
+                all.erasures
+                    .iter()
+                    .any(|erasure| erasure.identity.is_empty() && erasure.covers_room(room))
+            };
             let hubs = Vec::from_iter(hubs.lock().values().cloned());
             for hub in hubs.iter().filter(|hub| is_erased(hub.room())) {
                 hub.unload();
             }
-            responder.reply(Reply::Done(Default::default()));
+            let erased = events.erase(&all.erasures).await;
+            responder.reply(erased.map_or_else(Reply::Error, |()| Reply::Done(Default::default())));
         }
     }
 }
