@@ -250,8 +250,9 @@ fn a_removed_tenants_residency_confines_a_log_until_its_room_is_gone() {
         );
 
         world.receive(edge, NodeMessage::Unwatch(room("class")));
-        // One sweep deletes the idle room, and the next its policy.
+        // One sweep retires the idle room, the next deletes it, and the third its policy.
         world.advance(Duration::from_secs(3_600));
+        world.advance(Duration::from_secs(60));
         world.advance(Duration::from_secs(60));
         assert_eq!(query::orphaned_room(world.state(), &tenant), None);
         assert!(!world.keys().iter().any(|key| own.ends_with(key)));
