@@ -162,14 +162,16 @@ impl Context {
                 candidates: Candidates::new(bases),
                 token: self.token()?,
                 hint: "the controller is unreachable (live streams are not affected); try another with \
-                       --controller, or check /readyz on its admin listener",
+                       --controller, or check /readyz on its admin listener; \
+                       `longspan node status` on a relay or edge needs no controller",
             });
         }
         if let Some(controller) = self.controller_here()? {
             return Ok(Api {
                 base: format!("{}/api/v1", controller.url),
                 token: Some(self.token()?.unwrap_or(controller.token)),
-                hint: "check that the local controller is running, and its log",
+                hint: "check that the local controller is running, and its log; \
+                       `longspan node status` on a relay or edge needs no controller",
                 ..Api::default()
             });
         }
@@ -178,7 +180,7 @@ impl Context {
             Failure::failed(format!(
                 "no controller found: set --controller http://HOST:7480 (or https://HOST:7580) or \
                  LONGSPAN_CONTROLLER, and --token-file or LONGSPAN_ADMIN_TOKEN; or start a trial backbone with \
-                 `longspan up` (none is running in {})",
+                 `longspan up` (none is running in {}); `longspan node status` on a relay or edge needs no controller",
                 dir.display()
             ))
         })?;
@@ -186,7 +188,7 @@ impl Context {
         Ok(Api {
             base: format!("{}/api/v1", running.dashboard.trim_end_matches('/')),
             token: Some(token),
-            hint: "check that the controller is running with `longspan lab node ls`",
+            hint: "check that the controller is running with `longspan lab node ls`; `longspan node status` needs no controller",
             ..Api::default()
         })
     }

@@ -164,7 +164,8 @@ impl Api {
         }
         leaderless.ok_or_else(|| {
             Failure::failed(format!(
-                "no controller is reachable (live streams are not affected): {}",
+                "no controller is reachable (live streams are not affected): {}; \
+                 `longspan node status` on a relay or edge needs no controller",
                 failures.join("; ")
             ))
         })

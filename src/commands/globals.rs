@@ -12,7 +12,7 @@ fn used_by(command: &str) -> Option<&'static [&'static str]> {
         "controller" | "relay" | "edge" | "completion" | "manual" => &[],
         "config" | "bench" => &[OUTPUT],
         "init" | "join" => &[DATA_DIR],
-        "up" | "lab" | "key token" => &[OUTPUT, DATA_DIR],
+        "up" | "lab" | "key token" | "node status" => &[OUTPUT, DATA_DIR],
         _ => return None,
     })
 }

@@ -22,6 +22,7 @@ mod keys;
 mod lab;
 mod links;
 mod messages;
+mod node_status;
 mod nodes;
 mod on_time;
 mod overrides;

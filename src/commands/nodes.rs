@@ -10,7 +10,7 @@ use longspan_command::{
 };
 
 use super::{
-    drain, impact,
+    drain, impact, node_status,
     overrides::{self, Intent, Owner, Scope, Ttl, change},
     printable::escaped,
 };
@@ -26,6 +26,7 @@ pub enum Verb {
         #[command(flatten)]
         watch: Watch,
     },
+    Status(node_status::Options),
     /// Cordon a node or a region so that routes avoid its relays, and new users avoid its edges
     Cordon {
         #[command(flatten)]
@@ -109,6 +110,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
         Verb::Ls(watch) => context.show("/nodes", watch, list).await,
         Verb::Show { id, watch } => context.show(&path(&id, ""), watch, show).await,
+        Verb::Status(options) => node_status::run(options, context).await,
         Verb::Cordon { target, ttl } => set(target, "/cordon", ttl.seconds(), "cordoned").await,
         Verb::Uncordon(it) => set(it, "/uncordon", None, "uncordoned").await,
         Verb::Drain(drain) => drain::run(drain, context).await,

@@ -253,7 +253,24 @@ fn without_a_controller_it_says_what_to_do() {
     refused(
         &["node", "ls", "--controller", &url],
         1,
-        &[&url, "refused", "streams are not affected", "/readyz"],
+        &[
+            &url,
+            "refused",
+            "streams are not affected",
+            "/readyz",
+            "longspan node status",
+        ],
+    );
+    refused(
+        &["node", "status", "--data-dir", dir],
+        3,
+        &["no relay or edge", "--admin-listen"],
+    );
+    let address = url.trim_start_matches("http://");
+    refused(
+        &["node", "status", "--admin-listen", address],
+        1,
+        &[&url, "refused"],
     );
 }
 

@@ -76,7 +76,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No controller is the leader
-          description: Active streams continue, but new ones cannot start. Check `/readyz` on each controller.
+          description: Classes continue, and new ones start until the nodes' snapshots expire. Check `/readyz` on each controller.
           runbook: docs/operator/troubleshooting.md#no-controller-responds
 
       - alert: LongspanStoreLostChanges
@@ -94,7 +94,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The leader cannot write to its store
-          description: Active streams continue, but new ones cannot start. Check `/readyz` on {{ $labels.instance }}.
+          description: Classes continue, and new ones start until the nodes' snapshots expire. Check `/readyz` on {{ $labels.instance }}.
           runbook: docs/operator/troubleshooting.md#no-controller-responds
 
       - alert: LongspanRoutesStale
@@ -104,6 +104,25 @@ groups:
         annotations:
           summary: Node {{ or $labels.node $labels.instance }} has had no controller updates for {{ $value | humanizeDuration }}
           description: The node keeps using its last route table. Check that it can reach the controllers on TCP port 7440.
+          runbook: docs/operator/troubleshooting.md#no-controller-responds
+
+      # The two gauges add up to `controller.snapshot_max_age`. A node with a controller has an age of at most a minute.
+      - alert: LongspanSnapshotExpiring
+        expr: longspan_snapshot_remaining_seconds < longspan_snapshot_age_seconds and longspan_snapshot_age_seconds > 120 and max_over_time(longspan_snapshot_remaining_seconds[1d]) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Node {{ or $labels.node $labels.instance }} can start classes without a controller for only {{ $value | humanizeDuration }} more
+          description: Over half of `controller.snapshot_max_age` has passed. Run `longspan node status` there, and reconnect it to a controller.
+          runbook: docs/operator/troubleshooting.md#no-controller-responds
+
+      - alert: LongspanActionsUnrecorded
+        expr: longspan_unrecorded_actions > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ or $labels.node $labels.instance }} holds {{ $value }} room actions that no controller has recorded
+          description: Teachers' removals and recordings are known only in its country. Keep its data directory, and reconnect it to a controller.
           runbook: docs/operator/troubleshooting.md#no-controller-responds
 
       # Automatically renewed certificates have at least six days left, with the default `tls.lifetime_hours`.

@@ -259,3 +259,23 @@ tests:
           - { labels: '{alertname="LongspanUsageLost",instance="e"}', value: 1 }
           - { labels: '{alertname="LongspanWebhookEventsDropped",instance="c"}', value: 1 }
       - { expr: *losses, eval_time: 40m, exp_samples: [] }
+
+  - name: a node that is cut off with a snapshot for an hour, one that is connected, and one with snapshots switched off
+    interval: 1m
+    input_series:
+      - { series: 'longspan_leader{instance="c"}', values: '1x90' }
+      - { series: 'longspan_snapshot_age_seconds{instance="cut"}', values: '0+60x90' }
+      - { series: 'longspan_snapshot_remaining_seconds{instance="cut"}', values: '3600-60x60 0x30' }
+      - { series: 'longspan_unrecorded_actions{instance="cut"}', values: '0x15 2x75' }
+      - { series: 'longspan_snapshot_age_seconds{instance="connected"}', values: '60x90' }
+      - { series: 'longspan_snapshot_remaining_seconds{instance="connected"}', values: '3540x90' }
+      - { series: 'longspan_snapshot_age_seconds{instance="off"}', values: '0+60x90' }
+      - { series: 'longspan_snapshot_remaining_seconds{instance="off"}', values: '0x90' }
+    promql_expr_test:
+      - { expr: *losses, eval_time: 29m, exp_samples: [] }
+      - expr: *losses
+        eval_time: 35m
+        exp_samples: &cut
+          - { labels: '{alertname="LongspanActionsUnrecorded",instance="cut"}', value: 1 }
+          - { labels: '{alertname="LongspanSnapshotExpiring",instance="cut"}', value: 1 }
+      - { expr: *losses, eval_time: 80m, exp_samples: *cut }

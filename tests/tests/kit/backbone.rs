@@ -8,7 +8,7 @@ use std::{
 };
 
 use longspan_tests::{
-    TIMEOUT, http,
+    TIMEOUT, eventually, http,
     process::{self, Process, stdout_of},
 };
 use serde_json::Value;
@@ -23,6 +23,12 @@ const STOP_DEADLINE: Duration = Duration::from_secs(15);
 fn relay_data(data: &TempDir, region: &str) -> PathBuf {
     let nodes = data.path().join("nodes");
     nodes.join(format!("{region}-relay-1")).join("data")
+}
+
+/// What the node with this admin URL can do without a controller. Null in releases before 0.5.0.
+pub async fn autonomy(admin: &str) -> Value {
+    let state = http::get_ok(&format!("{admin}/debug/state")).await;
+    state.json()["state"]["autonomy"].take()
 }
 
 /// A running `longspan up`.
@@ -221,6 +227,26 @@ impl Backbone {
             .collect();
         regions.dedup();
         regions
+    }
+
+    /// For each relay and edge, whether it has a valid snapshot.
+    pub async fn snapshots(&self) -> Vec<bool> {
+        let mut all = Vec::new();
+        for region in self.info["regions"].as_array().expect("regions") {
+            let region = self.region(region["region"].as_str().expect("a name"));
+            for admin in [region.relay_admin, region.edge_admin] {
+                all.push(autonomy(&admin).await["remaining_s"].as_u64() > Some(0));
+            }
+        }
+        all
+    }
+
+    /// Waits until classes can start without a controller.
+    pub async fn await_snapshots(&self) {
+        eventually("every node has a snapshot", async || {
+            !self.snapshots().await.contains(&false)
+        })
+        .await;
     }
 
     /// The process id of a node.

@@ -167,6 +167,12 @@ impl Recording {
         frames.map(|tag| tag.timestamp).collect()
     }
 
+    /// The size of all tags so far, each with its header of 11 bytes and its trailer of 4.
+    pub fn bytes(&self) -> u64 {
+        let tags = self.tags.lock().expect("nobody panics with it");
+        tags.iter().map(|tag| tag.body.len() as u64 + 15).sum()
+    }
+
     /// Whether the edge has closed the stream.
     pub fn is_over(&self) -> bool {
         self.task.is_finished()

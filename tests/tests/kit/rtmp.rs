@@ -1,10 +1,19 @@
 //! The product's RTMP client as a publisher, with errors as text.
 
-use std::time::Duration;
+use std::{iter, path::PathBuf, sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
 use longspan_rtmp::client::Connection;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, sleep_until, timeout},
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    flv::{Parser, Tag},
+    media,
+};
 
 /// How long an edge may take to accept a publisher.
 const ACCEPT_DEADLINE: Duration = Duration::from_secs(20);
@@ -33,5 +42,46 @@ impl Publisher {
     pub async fn send(&mut self, kind: u8, timestamp: u32, body: Bytes) -> Result<(), String> {
         let sent = self.0.send(kind, timestamp, body).await;
         sent.map_err(|why| why.to_string())
+    }
+}
+
+/// Publishes [`Encoder::clip`] in real time and in a loop, until it is dropped or disconnected. Unlike ffmpeg it starts at once.
+pub struct Encoder {
+    _task: AbortOnDropHandle<Result<(), String>>,
+}
+
+impl Encoder {
+    /// Small, with ten frames a second.
+    pub fn clip() -> PathBuf {
+        media::clip("size=128x72:rate=10", 44_100, "-g 10 -b:v 100k -b:a 32k")
+    }
+
+    /// Returns when the edge has accepted it.
+    pub async fn start(url: &str) -> Result<Encoder, String> {
+        static TAGS: LazyLock<Vec<Tag>> = LazyLock::new(|| {
+            let mut parser = Parser::default();
+            parser.push(&std::fs::read(Encoder::clip()).expect("the clip"));
+            let mut tags = Vec::from_iter(iter::from_fn(|| parser.next()));
+            // The end of the H.264 sequence.
+            tags.pop();
+            tags
+        });
+        let mut publisher = Publisher::connect(url).await?;
+        let task = tokio::spawn(async move {
+            let (started, mut offset) = (Instant::now(), 0);
+            loop {
+                for tag in TAGS.iter() {
+                    let timestamp = offset + tag.timestamp;
+                    sleep_until(started + Duration::from_millis(timestamp.into())).await;
+                    publisher
+                        .send(tag.kind, timestamp, tag.body.clone())
+                        .await?;
+                }
+                offset += TAGS[TAGS.len() - 1].timestamp + 1;
+            }
+        });
+        Ok(Encoder {
+            _task: AbortOnDropHandle::new(task),
+        })
     }
 }

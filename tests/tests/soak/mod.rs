@@ -1,4 +1,5 @@
 //! What only `dev/soak` runs.
 
+mod autonomy;
 mod bench;
 mod releases;

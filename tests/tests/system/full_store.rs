@@ -155,6 +155,7 @@ async fn a_full_disk_is_named_disturbs_no_lesson_and_needs_no_restart() {
     let kept = controller.keep("class", 500);
     assert!(kept.status.success(), "{kept:?}");
 
+    backbone.await_snapshots().await;
     controller.fill();
     // A page or two may have been free in the file itself.
     let mut accepted = Vec::new();
@@ -179,8 +180,10 @@ async fn a_full_disk_is_named_disturbs_no_lesson_and_needs_no_restart() {
     assert_eq!(status, 503, "{why}");
     assert!(named.iter().all(|word| why.contains(word)), "{why}");
     let evening = format!("{}/live/evening/teacher", backbone.region("hk").rtmp);
-    let mut late = media::publish(&evening, None);
-    eventually("a new publisher is refused", async || !late.is_running()).await;
+    let _late = media::publish(&evening, None);
+    let url = format!("{}/live/evening/teacher.flv", backbone.region("hk").http);
+    let mut late_viewer = Viewer::once_live(&url).await;
+    runs_on(&mut late_viewer, 1_000).await;
     assert_eq!(controller.logged(&named).len(), 1, "it is logged once");
 
     fs::remove_file(controller.filler()).expect("removed");
@@ -195,7 +198,10 @@ async fn a_full_disk_is_named_disturbs_no_lesson_and_needs_no_restart() {
     assert_eq!(rooms, expected, "what was accepted, and nothing else");
     let again = controller.keep("evening", 700);
     assert!(again.status.success(), "{again:?}");
-    let _publisher = media::publish(&evening, None);
-    let url = format!("{}/live/evening/teacher.flv", backbone.region("hk").http);
-    Viewer::once_live(&url).await;
+    eventually("the late stream is recorded", async || {
+        let streams = controller.operator(&["stream", "ls", "evening"]);
+        String::from_utf8_lossy(&streams.stdout).contains("teacher")
+    })
+    .await;
+    runs_on(&mut late_viewer, 1_000).await;
 }

@@ -1,5 +1,6 @@
 //! `dev/test --system`: real processes and servers, stored data, and the upgrade from the previous release.
 
+pub mod autonomy;
 mod backend;
 mod crowd;
 mod drain_edge;

@@ -83,21 +83,20 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
     .await;
     assert_intact(&frames, 70);
 
-    // It comes back: a new room opens and tables move on.
+    // A new room opens without it.
+    let _second = media::publish(&format!("{}/live/evening/teacher", from.rtmp), None);
+    let mut evening = Viewer::once_live(&format!("{}/live/evening/teacher.flv", to.http)).await;
+    assert!(evening.next_video().await.is_some());
+
+    // It comes back: that stream is recorded, and tables move on.
     etcd.run();
-    let second = format!("{}/live/evening/teacher.flv", to.http);
-    let mut retry = None;
-    let mut evening = eventually("a new room opens", async || {
-        if retry.as_mut().is_none_or(|p: &mut Process| !p.is_running()) {
-            retry = Some(media::publish(
-                &format!("{}/live/evening/teacher", from.rtmp),
-                None,
-            ));
-        }
-        Viewer::open(&second).await.ok()
+    eventually("the new stream is in etcd", async || {
+        holds(
+            &etcd.keys(),
+            "/longspan/v1/tenants/default/rooms/evening/streams/teacher",
+        )
     })
     .await;
-    assert!(evening.next_video().await.is_some());
     backbone.run_line("lab link degrade cn-shanghai hk --delay 400ms");
     eventually("the table version advances", async || {
         version(&backbone).await != before

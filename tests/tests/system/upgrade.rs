@@ -19,6 +19,7 @@ async fn the_previous_release_is_upgraded_and_rolled_back() {
         return;
     };
     let mut lesson = Lesson::start(&previous).await;
+    lesson.abandon_upgrade(&previous).await;
     lesson.roll_to(&binary()).await;
     lesson.roll_to(&previous).await;
 }
@@ -46,6 +47,31 @@ impl Lesson {
         lesson
     }
 
+    /// Upgrades the controller and the publisher's region, and rolls them back before any feature has switched on.
+    async fn abandon_upgrade(&mut self, previous: &Path) {
+        let hk = self.backbone.region("hk");
+        for release in [&binary(), previous] {
+            for (role, node) in [
+                ("controller", CONTROLLER),
+                ("relay", &hk.relay),
+                ("edge", &hk.edge),
+            ] {
+                self.replace(release, role, node).await;
+            }
+            runs_on(&mut watch(&self.backbone, "sg").await, 1_000).await;
+            self.chat("hk", &mut self.join("sg").await).await;
+            self.assert_no_autonomy().await;
+        }
+    }
+
+    async fn assert_no_autonomy(&self) {
+        assert_eq!(self.backbone.snapshots().await, [false; 6]);
+        let (code, ..) = self
+            .backbone
+            .run(&["room", "create", "art", "--home", "hk"]);
+        assert_ne!(code, 0, "a home is stored while an older node runs");
+    }
+
     /// Replaces every process, in the order of docs/operator/upgrades.md. A viewer and a member stay connected until it is
     /// the turn of their edge or the publisher's.
     pub async fn roll_to(&mut self, release: &Path) {
@@ -69,8 +95,15 @@ impl Lesson {
         runs_on(&mut newcomer, 1_000).await;
 
         drop((viewer, newcomer, member));
+        let is_upgrade = release == binary();
         for edge in &edges[1..] {
+            if is_upgrade {
+                self.assert_no_autonomy().await;
+            }
             self.replace(release, "edge", edge).await;
+        }
+        if is_upgrade {
+            self.backbone.await_snapshots().await;
         }
         runs_on(&mut watch(&self.backbone, "sg").await, 1_000).await;
         self.chat("hk", &mut self.join("sg").await).await;

@@ -7,8 +7,9 @@ use futures_util::stream;
 use hyper::http::uri::PathAndQuery;
 use longspan_proto::control::{
     Answer, Done, EdgeLoad, FromNode, GroupStatus, Groups, Heartbeat, Join, LinkReport,
-    LinkReports, NodeStatus, Pace, PlacementGroup, Query, RoomState, RoomTicket, Table, TableAck,
-    Welcome, answer::Reply, from_node::Message, nodes_client::NodesClient, query::Request,
+    LinkReports, NodeStatus, Pace, PlacementGroup, Query, RoomState, RoomTicket, Snapshot, Table,
+    TableAck, Welcome, answer::Reply, from_node::Message, nodes_client::NodesClient,
+    query::Request,
 };
 use longspan_relay::control::rotation::{ADMISSION_TIMEOUT, WELCOME_TIMEOUT, heartbeat_interval};
 use longspan_topology::{encoding, routes::Routes};
@@ -54,6 +55,8 @@ struct Received {
     directory_part: Option<Bytes>,
     #[prost(message, optional, tag = "17")]
     pace: Option<Pace>,
+    #[prost(message, optional, tag = "19")]
+    snapshot: Option<Snapshot>,
 }
 
 /// What a node keeps from one session to the next.
@@ -63,6 +66,7 @@ pub struct Session<'a> {
     /// The last session's.
     welcome: Welcome,
     directory: Directory,
+    snapshot_digest: u64,
     routes: Option<Routes>,
     groups: Vec<PlacementGroup>,
     attachments: Vec<LinkReport>,
@@ -78,6 +82,7 @@ impl<'a> Session<'a> {
             backbone,
             welcome: Welcome::default(),
             directory: Directory::default(),
+            snapshot_digest: 0,
             routes: None,
             groups: Vec::new(),
             attachments: attachments.collect(),
@@ -172,6 +177,7 @@ impl<'a> Session<'a> {
             groups: self.groups.clone(),
             directory: self.directory.digest,
             directory_entries: self.directory.entries.values().copied().collect(),
+            snapshot: self.snapshot_digest,
             ..Join::default()
         }
     }
@@ -198,6 +204,8 @@ impl<'a> Session<'a> {
             self.directory.take(&last, false)?;
         } else if let Some(pace) = received.pace {
             self.node.state.lock().pace = pace.into();
+        } else if let Some(snapshot) = received.snapshot.filter(|part| !part.has_more) {
+            self.snapshot_digest = snapshot.digest;
         } else if let Some(ticket) = received.ticket {
             self.node
                 .state

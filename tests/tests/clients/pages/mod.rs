@@ -2,5 +2,5 @@
 
 pub mod dashboard;
 mod page;
-mod stage;
+pub mod stage;
 mod tenant_dashboard;

@@ -1,6 +1,6 @@
 //! A lesson without an encoder: the teacher begins in the browser, and a student is called on stage.
 
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 
 use longspan_tests::eventually;
 
@@ -110,6 +110,17 @@ async fn a_teachers_picture_goes_on_when_her_edge_is_killed() {
     })
     .await;
     plays(&mut student).await;
+}
+
+/// Opens both classroom links, and returns the pages once the student sees the teacher.
+pub async fn class_in_browser(teacher: &str, student: &str) -> Box<dyn Any> {
+    let browser = Browser::start().await;
+    let mut teacher = Page::open_in(&browser, teacher, DESKTOP).await;
+    let mut student = Page::open_in(&browser, student, PHONE).await;
+    click(&mut teacher, "#teach").await;
+    go_on_stage(&mut teacher).await;
+    plays(&mut student).await;
+    Box::new([teacher, student])
 }
 
 async fn join(
