@@ -17,7 +17,11 @@ use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    key_frame, limits::Limits, publish::Publications, quality::Quality, registry::Registry,
+    key_frame,
+    limits::Limits,
+    publish::{Publications, Rivals},
+    quality::Quality,
+    registry::Registry,
     subscribe::CatalogCache,
 };
 
@@ -45,6 +49,7 @@ pub struct Streams {
     pub quality: Quality,
     pub(crate) clock: Clock,
     pub(crate) publications: Arc<Publications>,
+    pub(crate) rivals: Arc<Rivals>,
     pub(crate) registry: Registry,
     pub(crate) catalogs: CatalogCache,
     pub(crate) viewers: Pool,
@@ -66,6 +71,7 @@ impl Streams {
             rooms,
             clock: Clock::default(),
             publications: Arc::new(Publications::new(node.pools(), &limits)),
+            rivals: Arc::default(),
             registry: Registry::new(node.pools().add("watched streams", limits.streams)),
             catalogs: CatalogCache::default(),
             viewers: node.pools().add("viewers", limits.viewers),

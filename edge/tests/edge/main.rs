@@ -24,6 +24,7 @@ mod overload;
 mod presence;
 mod publishers;
 mod refused;
+mod rivals;
 mod rtmp;
 mod secure;
 mod skipping;

@@ -216,6 +216,16 @@ async fn one_identity_takes_over_and_another_is_refused() {
     })
     .await;
     assert!(number(&next) > number(&before), "{before}, then {next}");
+    let mut retry = school.publish("cn-shanghai", 0, &anna);
+    eventually("the older publisher cannot come back", async || {
+        !retry.process.is_running()
+    })
+    .await;
+    assert!(
+        retry
+            .last_words()
+            .contains("another encoder with the same identity")
+    );
     let key = eventually("its first key frame", async || {
         second.pictures().into_iter().next()
     })

@@ -13,6 +13,11 @@ pub enum Refused {
     /// Another identity publishes the stream.
     #[error("the stream is in use: {0}")]
     Held(String),
+    /// The encoder was replaced, and reconnects while its successor publishes.
+    #[error(
+        "another encoder with the same identity took over the stream; stop it to publish from this one"
+    )]
+    Replaced,
     /// The controllers reject the claim.
     #[error("the controller rejected the stream: {0}")]
     Refused(String),
@@ -44,6 +49,7 @@ impl Refused {
     pub fn slug(&self) -> &'static str {
         match self {
             Refused::Held(_) => "held",
+            Refused::Replaced => "replaced",
             Refused::Refused(_) => "claim_refused",
             Refused::Unavailable(_) => "unavailable",
             Refused::Reserved(_) => "reserved_name",
@@ -75,7 +81,7 @@ pub enum MediaError {
 /// Why a publisher must be disconnected.
 #[derive(Debug, thiserror::Error)]
 pub enum End {
-    /// The same identity has started a newer generation.
+    /// A later claim has started a newer generation.
     #[error(
         "another connection took over the stream (generation {newer}; this was generation {own})"
     )]

@@ -8,12 +8,13 @@ mod history;
 mod publications;
 mod publisher;
 mod renditions;
+mod rivals;
 mod slots;
 mod takeover;
 
-pub(crate) use self::publications::Publications;
 pub use self::{
     error::{End, MediaError, Refused},
     publisher::{Options, Publisher},
     takeover::{Admitted, Takeover},
 };
+pub(crate) use self::{publications::Publications, rivals::Rivals};

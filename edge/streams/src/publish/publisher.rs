@@ -16,6 +16,7 @@ use tokio::{
 use super::{
     claim::Claim,
     error::{End, MediaError, Refused},
+    rivals::{Encoder, LastReceived, Rivals},
 };
 use crate::{metrics::dropped, streams::Streams};
 
@@ -24,7 +25,8 @@ use crate::{metrics::dropped, streams::Streams};
 pub struct Options {
     /// Its video tracks after the first are simulcast layers.
     pub simulcast: bool,
-    /// It sends its queue after a stall, and takes no requests for key frames.
+    /// It is an encoder: it sends its queue after a stall, takes no requests for key frames, and reconnects even after
+    /// it was replaced.
     pub queues: bool,
     /// What its video shows.
     pub source: VideoSource,
@@ -52,7 +54,9 @@ pub struct Publisher {
     /// Expiry, revocation, or the edge's shutdown.
     withdrawn: BoxFuture<'static, End>,
     idle_limit: Duration,
-    last_received: Instant,
+    rivals: Arc<Rivals>,
+    encoder: Option<Encoder>,
+    last_received: LastReceived,
     /// Lags behind `last_received`, so that a packet need not reset a timer.
     idle: Pin<Box<Sleep>>,
     session: Session,
@@ -60,7 +64,8 @@ pub struct Publisher {
 }
 
 impl Streams {
-    /// Claims the permitted stream. Replaces a publisher of the same identity, at any edge.
+    /// Claims the permitted stream. Replaces a publisher of the same identity, at any edge, unless that has just
+    /// replaced this encoder.
     pub async fn publish(
         self: &Arc<Self>,
         permit: Permit,
@@ -71,8 +76,17 @@ impl Streams {
         self.admit_unless_saturated(&permit)?;
         let room = self.rooms.get(&permit.access.room)?;
         let identity = permit.access.identity.clone();
-        let claim = Claim::new(self.clone(), &room, stream.clone(), identity).await;
-        let claim = claim.inspect_err(|refused| {
+        let encoder = options.queues.then(|| self.rivals.encoder(&permit, stream));
+        let claim = async {
+            if let Some(encoder) = &encoder {
+                (self
+                    .rivals
+                    .admit(encoder, &self.node, &room, stream, &identity))
+                .await?;
+            }
+            Claim::new(self.clone(), &room, stream.clone(), identity).await
+        };
+        let claim = claim.await.inspect_err(|refused| {
             tracing::info!(%refused, protocol = protocol.sessions, "publisher rejected");
         })?;
         tracing::info!(room = %room.name(), %stream, generation = %claim.current.generation,
@@ -95,10 +109,12 @@ impl Streams {
             blanked: BTreeSet::new(),
             overlap: options.overlap,
             leaving: None,
+            rivals: self.rivals.clone(),
+            encoder,
+            last_received: self.rivals.started(room.name(), stream),
             session: self.rooms.session(&permit, room),
             withdrawn: withdrawn(self.clone(), permit).boxed(),
             idle_limit: self.limits.publisher_idle,
-            last_received: Instant::now(),
             idle: Box::pin(sleep(self.limits.publisher_idle)),
         })
     }
@@ -131,7 +147,7 @@ impl Publisher {
     /// Counts bytes from the client. A publisher that sends none is idle, unless it shows a screen. So the protocol
     /// must notice a dead connection itself.
     pub fn received(&mut self, bytes: usize) {
-        self.last_received = Instant::now();
+        *self.last_received.lock() = Instant::now();
         self.session.received(bytes);
     }
 
@@ -220,6 +236,10 @@ impl Publisher {
     pub async fn ended(&mut self) -> End {
         let end = self.wait_for_end().await;
         self.session.log().set_end(end.slug());
+        if let (End::Superseded { .. }, Some(encoder)) = (&end, self.encoder.take()) {
+            let last_received = *self.last_received.lock();
+            self.rivals.replaced(encoder, last_received, Instant::now());
+        }
         end
     }
 
@@ -244,7 +264,7 @@ impl Publisher {
                     return End::Superseded { own, newer };
                 }
                 () = &mut self.idle, if !self.ingest.shows_screen() => {
-                    let deadline = self.last_received + self.idle_limit;
+                    let deadline = *self.last_received.lock() + self.idle_limit;
                     if deadline <= Instant::now() {
                         return End::Idle(self.idle_limit);
                     }
