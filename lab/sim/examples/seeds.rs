@@ -35,6 +35,8 @@ fn main() -> ExitCode {
         Some("lossy") => |seed| Plan::draw(seed, Size::Lossy),
         Some("residency") => |seed| Plan::draw(seed, Size::Residency),
         Some("border") => |seed| Plan::draw(seed, Size::Border),
+        Some("school") => |seed| Plan::draw(seed, Size::School),
+        Some("day") => |seed| Plan::draw(seed, Size::LongPartition(Duration::from_hours(24))),
         Some("backbone") => |seed| Plan::draw(seed, Size::SMALL),
         Some("mesh") => |seed| Plan::draw(seed, Size::MESH),
         Some("big") => |seed| Plan::draw(seed, Size::BIG),
@@ -90,7 +92,7 @@ fn main() -> ExitCode {
 
 fn wrong() -> ExitCode {
     eprintln!(
-        "usage: seeds forwarding|lossy|residency|border|backbone|mesh|big|halves [COUNT [FIRST]]"
+        "usage: seeds forwarding|lossy|residency|border|school|day|backbone|mesh|big|halves [COUNT [FIRST]]"
     );
     ExitCode::from(2)
 }

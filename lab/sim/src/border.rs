@@ -30,6 +30,9 @@ pub(crate) fn world(seed: u64, settle: Duration) -> World {
     let mut setup = Setup::new(rng.any(), Tables::Controllers(2));
     setup.cadence.active = Duration::from_millis(50);
     (setup.has_logs, setup.has_subsets) = (true, seed % 4 == 3);
+    if seed % 4 == 2 {
+        setup.snapshot_max_age = Duration::ZERO;
+    }
     let mut world = World::new(layout, setup);
     for (teacher, _) in CLASSES {
         world.add_stream(world.layout.relays + teacher, false);

@@ -29,8 +29,11 @@ const MAX_GROUPS: usize = 512;
 const RESUBSCRIBE_AFTER: Duration = Duration::from_millis(300);
 /// Like an edge, a viewer stays with a stream that the controller omits until its frames pause for this long.
 const OMITTED_PAUSE: Duration = Duration::from_secs(5);
+/// An edge keeps an unused room for a while, so other edges see its stream end before it leaves the registries.
+const ROOM_LINGERS: Duration = Duration::from_secs(2);
 
 /// A stream that an edge publishes, with a new generation each time.
+#[derive(Clone)]
 pub struct PublishedStream {
     /// The publisher's edge.
     pub edge: usize,
@@ -51,6 +54,13 @@ pub struct PublishedStream {
     /// A track of one frame that is rarely extended, instead of video.
     pub catalog: bool,
     pub(crate) room: RoomName,
+    pub(crate) name: Stream,
+    pub(crate) identity: String,
+    /// Others publish the same stream, and it leaves when one of them replaces it.
+    pub(crate) has_rivals: bool,
+    /// When its publisher last claimed it, and when it left.
+    pub(crate) asked: Time,
+    pub(crate) left: Time,
     /// The time between two frames.
     pub(crate) every: Duration,
     /// Frames of a group.
@@ -102,7 +112,7 @@ impl World {
         };
         TrackId {
             room: self.streams[stream].room.clone(),
-            stream: stream_name(stream),
+            stream: self.streams[stream].name.clone(),
             track: Track::new(kind).expect("a name"),
             generation,
         }
@@ -125,6 +135,11 @@ impl World {
             claiming: false,
             catalog,
             room,
+            name: Stream::new(&format!("s{}", self.streams.len())).expect("a name"),
+            identity: format!("teacher-{}", self.streams.len()),
+            has_rivals: false,
+            asked: Time::ZERO,
+            left: Time::ZERO,
             every: FRAME_EVERY,
             frames: FRAMES,
             shape: None,
@@ -142,6 +157,17 @@ impl World {
         state.frames = frames;
         state.is_static = true;
         stream
+    }
+
+    /// Adds a publisher of a stream that is not published itself.
+    pub(crate) fn add_publisher(&mut self, stream: usize, edge: usize, identity: String) -> usize {
+        self.streams.push(PublishedStream {
+            edge,
+            identity,
+            has_rivals: true,
+            ..self.streams[stream].clone()
+        });
+        self.streams.len() - 1
     }
 
     /// Sets the frames a second, which are a group.
@@ -173,6 +199,11 @@ impl World {
 
     /// The stream got its generation and is published.
     pub(crate) fn go_live(&mut self, stream: usize, generation: Generation) {
+        let edge = self.streams[stream].edge;
+        if self.is_autonomous(edge) {
+            self.check_chosen(stream, generation);
+            self.autonomous_starts += u64::from(!self.nodes[edge].control.welcomed);
+        }
         let state = &mut self.streams[stream];
         state.generation = generation;
         state.live = true;
@@ -197,7 +228,10 @@ impl World {
 
     /// The publisher of a stream leaves.
     pub fn unpublish(&mut self, stream: usize) {
-        self.streams[stream].wanted = false;
+        if std::mem::take(&mut self.streams[stream].wanted) {
+            self.streams[stream].left = self.now;
+        }
+        self.cancel_claim(stream);
         let node = self.streams[stream].edge;
         if std::mem::take(&mut self.streams[stream].live) {
             let track = self.track(stream);
@@ -208,7 +242,10 @@ impl World {
             }
         }
         if std::mem::take(&mut self.streams[stream].watching) {
-            self.change_viewers(node, stream, -1);
+            match self.is_autonomous(node) {
+                true => self.after(ROOM_LINGERS, Event::Unwatch(stream as u32)),
+                false => self.change_viewers(node, stream, -1),
+            }
         }
     }
 
@@ -379,7 +416,7 @@ impl World {
     }
 
     /// A stream's edge and generation as a node knows them.
-    fn known_source(&self, node: usize, stream: usize) -> Option<(NodeId, Generation)> {
+    pub(crate) fn known_source(&self, node: usize, stream: usize) -> Option<(NodeId, Generation)> {
         let state = &self.streams[stream];
         match state.is_static {
             true => Some((self.layout.name(state.edge).clone(), state.generation)),
@@ -394,7 +431,7 @@ impl World {
         let known = self.nodes[node].known.get(&self.streams[stream].room)?;
         known
             .iter()
-            .find(|known| *known.stream == *stream_name(stream))
+            .find(|known| *known.stream == *self.streams[stream].name)
     }
 
     /// The ticket for a subscription to the stream.
@@ -526,9 +563,4 @@ impl World {
             published.and_then(|t| t.get(&group)).copied().unwrap_or(0)
         })
     }
-}
-
-/// The name of a stream.
-pub(crate) fn stream_name(stream: usize) -> Stream {
-    Stream::new(&format!("s{stream}")).expect("a name")
 }

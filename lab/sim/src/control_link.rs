@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use longspan_lab::wan::{Direction, Profile, Verdict};
 use longspan_proto::{pace::Pace, time::Time};
+use longspan_relay::autonomy::Input;
 use longspan_relay::control::rotation::{
     CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, Rotation, WELCOME_TIMEOUT,
 };
 
 use crate::{
     control_plane::{self, ControlMessage, FromNode, ToNode},
+    hub::Requester,
     world::{Event, World},
 };
 
@@ -132,6 +134,7 @@ impl World {
         }
         self.send_to_controller(node, FromNode::Left);
         self.log(format_args!("{} has no controller", self.layout.name(node)));
+        self.hub_input(node, Input::Session(false));
         let random = self.rng.any();
         let link = &mut self.nodes[node].control;
         link.controller = None;
@@ -214,7 +217,12 @@ impl World {
                 }
                 match message {
                     ToNode::Message(message) => self.node_receives(node, *message),
-                    ToNode::Claimed(stream, answer) => self.claimed(stream, answer),
+                    ToNode::Claimed(Requester::Proposal(request), answer) => {
+                        self.proposal_answered(node, request, answer)
+                    }
+                    ToNode::Claimed(Requester::Publisher(stream), answer) => {
+                        self.claimed(stream, answer)
+                    }
                     ToNode::Broken(leader) => self.session_ended(node, leader),
                 }
             }

@@ -26,6 +26,7 @@ use longspan_store::{Error, LeaseId, ROOT, Revision, Snapshot, embedded::engine:
 
 use crate::{
     Layout, Rng,
+    hub::Requester,
     world::{self, Setup, Tables, World},
 };
 
@@ -53,7 +54,7 @@ pub(crate) enum FromNode {
     /// With a random lease for a new session.
     Join(Box<Join>, LeaseId),
     Message(Box<NodeMessage>),
-    Claim(usize, state::Claim),
+    Claim(Requester, state::Claim),
     Release {
         session: LeaseId,
         room: RoomName,
@@ -66,7 +67,7 @@ pub(crate) enum FromNode {
 
 pub(crate) enum ToNode {
     Message(Box<to_node::Message>),
-    Claimed(usize, Result<Granted, String>),
+    Claimed(Requester, Result<Granted, state::ClaimError>),
     /// The controller closed the session, or does not lead: then with the leader, if it knows it.
     Broken(Option<usize>),
 }
@@ -108,7 +109,7 @@ pub(crate) struct Controller {
     pub watch_from: Option<Revision>,
     pub changes_due: bool,
     conns: BTreeMap<u64, usize>,
-    tickets: HashMap<RequestId, (u64, usize)>,
+    tickets: HashMap<RequestId, (u64, Requester)>,
 }
 
 /// The controllers and their store.
@@ -189,6 +190,7 @@ impl ControlPlane {
             next_ticket: 0,
             limits: Limits {
                 recompute_every: setup.recompute_every,
+                snapshot_max_age: setup.snapshot_max_age,
                 large_backbone: if setup.has_subsets { 0 } else { usize::MAX },
                 ..Limits::default()
             },
@@ -470,6 +472,7 @@ impl World {
                     self.control_plane.era = self.control_plane.era.max(era);
                     let era = self.control_plane.era;
                     self.control(c, Input::EraRaised(era));
+                    self.supply_snapshot(c);
                 }
                 Output::Compute(mut computation) => {
                     computation.run();
@@ -495,8 +498,8 @@ impl World {
                     }
                 }
                 Output::AnswerClaim(ticket, answer) => {
-                    if let Some((conn, stream)) = controller.tickets.remove(&ticket) {
-                        self.claim_answered(c, conn, stream, answer);
+                    if let Some((conn, requester)) = controller.tickets.remove(&ticket) {
+                        self.claim_answered(c, conn, requester, answer);
                     }
                 }
                 // Answers to operators, who ask for nothing here.
@@ -527,17 +530,17 @@ impl World {
         &mut self,
         c: usize,
         conn: u64,
-        stream: usize,
+        requester: Requester,
         answer: Result<Granted, state::ClaimError>,
     ) {
-        if let Ok(granted) = &answer {
+        if let (Ok(granted), Requester::Publisher(stream)) = (&answer, requester) {
             // If another one leads by now, this is a late answer to a claim from this one's term.
             let leader = self.control_plane.leader();
             let own = &self.control_plane.controllers[c].id;
             let is_late = leader.is_some_and(|(leader, ..)| leader.id != *own);
             let name = (
                 self.streams[stream].room.clone(),
-                crate::clients::stream_name(stream),
+                self.streams[stream].name.clone(),
             );
             let generations = self.control_plane.generations.entry(name).or_default();
             self.checker
@@ -547,8 +550,7 @@ impl World {
         let Some(node) = self.control_plane.controllers[c].conns.get(&conn).copied() else {
             return;
         };
-        let answer = answer.map_err(|why| why.to_string());
-        self.send_to_node(node, conn, ToNode::Claimed(stream, answer));
+        self.send_to_node(node, conn, ToNode::Claimed(requester, answer));
     }
 
     pub(crate) fn controller_receives(
@@ -588,12 +590,12 @@ impl World {
                 self.control(c, Input::Joined { conn, join, fresh });
             }
             FromNode::Message(message) => self.control(c, Input::Received(conn, *message)),
-            FromNode::Claim(stream, claim) => {
+            FromNode::Claim(requester, claim) => {
                 self.control_plane.next_ticket += 1;
                 let ticket = self.control_plane.next_ticket;
                 self.control_plane.controllers[c]
                     .tickets
-                    .insert(ticket, (conn, stream));
+                    .insert(ticket, (conn, requester));
                 self.control(c, Input::Claim(ticket, claim));
             }
             FromNode::Release {
@@ -602,6 +604,10 @@ impl World {
                 stream,
                 generation,
             } => {
+                if let Some(hub) = &mut self.nodes[node].hub {
+                    hub.releases
+                        .remove(&(room.clone(), stream.clone(), generation));
+                }
                 let input = Input::Release {
                     session,
                     room,

@@ -1,4 +1,4 @@
-//! A whole backbone in virtual time. It runs the product's pure code (forwarding, probing, dialing, a node's session,
+//! A whole backbone in virtual time. It runs the product's pure code (forwarding, probing, dialing, a node's session and autonomy,
 //! the life cycle of recordings, the controller's state over the real store engine) over the lab's model of the network.
 //!
 //! One seed gives all randomness, and nothing reads a clock or starts a thread: the same seed and operations give the same
@@ -13,10 +13,11 @@
 //! * [`storm`]: thousands of nodes reconnect to a new leader that is short of CPU time.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session_driver`,
-//! `probing`, `datagrams`, `node`, `packets`, `outgoing`), the election (`control_plane`) and room logs (`logs`).
+//! `probing`, `datagrams`, `node`, `packets`, `outgoing`, `autonomy`, `registry_calls`), the election (`control_plane`) and room logs (`logs`).
 //! With [`Setup::quic`], relays use the QUIC library and congestion control instead of `pipe`.
 //! Each module names the code it replaces.
 
+mod autonomy;
 mod border;
 mod claims;
 mod clients;
@@ -30,6 +31,7 @@ mod datagrams;
 pub mod degraded;
 pub mod diagnosis;
 pub mod failover;
+mod hub;
 mod impairment;
 pub mod invariants;
 mod layout;
@@ -44,10 +46,12 @@ mod probing;
 mod queue;
 pub mod quic;
 mod recordings;
+mod registry_calls;
 mod residency;
 mod rng;
 mod rooms;
 mod run;
+mod school;
 mod session_driver;
 mod stability;
 mod static_tables;

@@ -16,6 +16,7 @@ use longspan_proto::{
     wire::{Message, Role},
 };
 use longspan_relay::{
+    autonomy,
     congestion::common_bottleneck::CommonBottleneck,
     control::session::{Saved, Session},
     forward::{Config, Forwarder, Input, Output, PeerKey, RoomTickets, Stats},
@@ -34,6 +35,7 @@ use crate::{
     clock::Clock,
     connection::Half,
     control_link::ControlLink,
+    hub::Hub,
     impairment::Cpu,
     pipe::{Item, Lane, SMALL},
     rooms::NodeLog,
@@ -75,6 +77,10 @@ pub(crate) struct Node {
     /// The neighbours it should be connected to.
     pub wanted: BTreeSet<usize>,
     pub session: Option<Session>,
+    /// `None` unless it runs and announces the feature.
+    pub hub: Option<Box<Hub>>,
+    /// The saved snapshot, and when it was saved in Unix ms.
+    pub disk: (autonomy::Saved, u64),
     pub control: ControlLink,
     /// A closed border is between it and the controllers.
     pub is_cut_off: bool,
@@ -85,7 +91,7 @@ pub(crate) struct Node {
     pub rooms: Arc<Rooms>,
     /// The rooms it serves, with the viewers in each; an edge's.
     pub watches: BTreeMap<RoomName, (u32, RoomWatch)>,
-    /// The streams this process has claimed.
+    /// The streams this process has claimed without its autonomy.
     pub streams: BTreeMap<usize, control::HeldStream>,
     /// When it first knew of each generation.
     pub known_since: BTreeMap<(RoomName, Generation), Time>,
@@ -128,6 +134,8 @@ impl Node {
             deriving: DerivedRoutes::default(),
             wanted: BTreeSet::new(),
             session: None,
+            hub: None,
+            disk: Default::default(),
             control: ControlLink::default(),
             is_cut_off: false,
             is_hung: false,
@@ -157,7 +165,7 @@ impl World {
             country: graph::country(&placed.country),
             ..(self.setup.config)(placed.name.clone(), placed.role)
         };
-        let state = &mut self.nodes[node];
+        let (now, state) = (self.node_time(node), &mut self.nodes[node]);
         state.core = Some(Forwarder::new(config));
         state.boot += 1;
         state.table_version = None;
@@ -171,6 +179,15 @@ impl World {
             *watch = RoomWatch::new(state.rooms.clone(), room.clone());
             watch.set_counts(*viewers, 0);
         }
+        let hub = || {
+            Hub::new(
+                now,
+                placed.name.clone(),
+                state.rooms.clone(),
+                state.disk.clone(),
+            )
+        };
+        state.hub = self.setup.has_logs.then(hub).map(Box::new);
         let saved = Saved {
             directory: state.directory.clone(),
             table: state.table.clone(),
@@ -212,6 +229,8 @@ impl World {
             return;
         }
         self.digest(node as u64);
+        self.set_registries(node, Vec::new());
+        self.nodes[node].hub = None;
         let state = &mut self.nodes[node];
         state.stopped = false;
         state.deferred.clear();
@@ -405,8 +424,14 @@ impl World {
         }
         let state = &mut self.nodes[node];
         let me = (self.layout.name(node), role);
-        let (table, directory) = (&state.table, &state.directory);
-        if let Some(routes) = state.deriving.update(table, directory, me, connected) {
+        let directory = match &mut state.hub {
+            Some(hub) => hub.core.routing_directory(state.directory.clone()),
+            None => state.directory.clone(),
+        };
+        if let Some(routes) = state
+            .deriving
+            .update(&state.table, &directory, me, connected)
+        {
             self.set_routes(node, routes);
         }
     }
@@ -441,6 +466,11 @@ impl World {
         self.nodes[node].wanted = wanted;
         self.dial_wanted(node);
         self.update_routes(node);
+        if self.setup.has_logs && self.layout.is_edge(node) {
+            let directory = self.nodes[node].directory.clone();
+            self.hub_input(node, autonomy::Input::Nodes(directory, self.attached(node)));
+            self.keep_calls(node);
+        }
         self.with_session(node, |session, world| {
             session.report_attached(|| world.attached(node))
         });

@@ -54,9 +54,11 @@ pub enum Action {
     Misconfine,
     /// An operator drains relay `a`, and undoes that.
     Misdrain,
+    /// A further publisher of stream `a` comes to edge `b`, and leaves at the end. The quotient of `b` is its identity.
+    Teach,
 }
 
-const NAMES: [(Action, &str); 23] = [
+const NAMES: [(Action, &str); 24] = [
     (Action::Publish, "publish"),
     (Action::View, "view"),
     (Action::ExtendCatalogs, "say"),
@@ -80,6 +82,7 @@ const NAMES: [(Action, &str); 23] = [
     (Action::ReplaceStore, "replace-store"),
     (Action::Misconfine, "misconfine"),
     (Action::Misdrain, "misdrain"),
+    (Action::Teach, "teach"),
 ];
 
 /// An operation that begins at `at` and ends `for_` later.
@@ -100,7 +103,7 @@ pub struct Op {
 impl Action {
     /// Whether it may interrupt viewers.
     pub fn is_fault(self) -> bool {
-        !matches!(self, Action::View | Action::ExtendCatalogs)
+        !matches!(self, Action::View | Action::Teach | Action::ExtendCatalogs)
     }
 }
 

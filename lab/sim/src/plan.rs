@@ -6,7 +6,7 @@ use longspan_lab::wan::{Jitter, Loss, Profile, Rate};
 use longspan_proto::{ids::NodeId, time::Time, wire::Role};
 use longspan_relay::forward::{CacheConfig, Config, Limits};
 
-use crate::{Action, Layout, Op, Rng, Setup, Tables, World, border, layout::Placed};
+use crate::{Action, Layout, Op, Rng, Setup, Tables, World, border, layout::Placed, school};
 
 /// From the start of all nodes until they have tables and connections: joining, and a first round of reports.
 const SETTLE: Duration = Duration::from_secs(12);
@@ -41,6 +41,10 @@ pub enum Size {
     Residency,
     /// A few minutes of closed borders, pauses, lost stores and mistaken commands. Liveness is checked, too.
     Border,
+    /// A few minutes in which classes start, move and end while borders close, and controllers or the store fail.
+    School,
+    /// One closed border that outlasts this `controller.snapshot_max_age`.
+    LongPartition(Duration),
     /// All of the product's pure code, over the regions of the matrix.
     Backbone {
         /// The number of relays.
@@ -109,6 +113,8 @@ impl Plan {
             Size::Forwarding | Size::Lossy => forwarding_ops(&mut rng),
             Size::Residency => residency_ops(&mut rng),
             Size::Border => border::ops(seed, &mut rng),
+            Size::School => school::ops(seed, &mut rng),
+            Size::LongPartition(max_age) => school::long_partition(seed, max_age, &mut rng),
             Size::Backbone {
                 edges,
                 rooms,
@@ -147,6 +153,8 @@ impl Plan {
             Size::Lossy => forwarding_world(self.seed, true),
             Size::Residency => residency_world(self.seed),
             Size::Border => border::world(self.seed, SETTLE),
+            Size::School => school::world(self.seed, SETTLE, None),
+            Size::LongPartition(max_age) => school::world(self.seed, SETTLE, Some(max_age)),
             Size::Backbone {
                 relays,
                 edges,
@@ -173,6 +181,11 @@ impl fmt::Display for Plan {
             Size::Lossy => "lossy_links_keep_the_invariants",
             Size::Residency => "residency_holds_for_media_and_messages",
             Size::Border => "classes_outlast_a_bad_day_at_the_border",
+            Size::School => "classes_start_without_a_controller",
+            Size::LongPartition(max_age) => {
+                write!(f, "SIM_PARTITION_S={} ", max_age.as_secs())?;
+                "admissions_stop_when_a_partition_outlasts_the_snapshot"
+            }
             Size::Backbone { .. } => "the_backbone_keeps_the_invariants",
         };
         write!(

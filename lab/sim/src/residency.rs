@@ -51,7 +51,12 @@ impl World {
         }
     }
 
-    fn set_residency(&mut self, stream: usize, residency: BTreeSet<String>, scope: Scope) {
+    pub(crate) fn set_residency(
+        &mut self,
+        stream: usize,
+        residency: BTreeSet<String>,
+        scope: Scope,
+    ) {
         let class = PolicyClass {
             residency,
             ..PolicyClass::default()

@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Once,
     time::Duration,
@@ -13,6 +14,7 @@ use crate::{
     Action, Op, Plan, Rng, Size, Tables, World,
     invariants::{
         BROKEN,
+        classes::Classes,
         liveness::{Liveness, REDUNDANT_WITHIN},
     },
 };
@@ -48,6 +50,8 @@ pub struct Outcome {
     pub fragments: u64,
     /// Messages that edges received in rooms whose residency binds them.
     pub confined_messages: u64,
+    /// See [`World::autonomous_starts`].
+    pub autonomous_starts: u64,
 }
 
 /// A broken invariant, or a panic of a core.
@@ -73,33 +77,18 @@ type Watch<'a> = &'a dyn Fn(Duration);
 
 /// Plays a plan to its end.
 fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
+    if matches!(plan.size, Size::School | Size::LongPartition(_)) {
+        return play_classes(plan, watch);
+    }
     let mut world = plan.world();
     let began = world.now;
-    let mut phases: Vec<(Duration, usize, Phase)> = Vec::new();
-    for (n, op) in plan.ops.iter().enumerate() {
-        phases.push((op.at, n, Phase::Begin));
-        let killed_after = match op.action {
-            Action::Drain => Some(DRAIN_TIME),
-            Action::Close => Some(CLOSE_TIME),
-            _ => None,
-        };
-        if let Some(after) = killed_after {
-            phases.push((op.at + after, n, Phase::Middle));
-        }
-        let lasts = !(op.for_.is_zero() || op.action == Action::ExtendCatalogs);
-        if lasts {
-            let least = killed_after.unwrap_or_default() * 2;
-            phases.push((op.at + op.for_.max(least), n, Phase::End));
-        }
-    }
-    phases.sort_by_key(|(at, n, phase)| (*at, *n, *phase as u8));
     for stream in 0..world.streams.len() {
         world.publish(stream);
     }
     let mut fault = world.now;
     let mut operations = Operations::default();
     let live = &mut (plan.size == Size::Border).then(Liveness::default);
-    for (due, n, phase) in phases {
+    for (due, n, phase) in phases(plan) {
         steps(&mut world, live, began, began + due, fault, watch);
         let op = &plan.ops[n];
         if op.action.is_fault() {
@@ -130,16 +119,6 @@ fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
     }
     world.check_all_fed();
     world.check_logs_moved();
-    let outcome = |world: &World| Outcome {
-        hash: world.hash(),
-        events: world.events(),
-        frames: world.viewers.iter().map(|v| v.seen.frames).sum(),
-        false_downs: world.false_downs,
-        fragments: world.fragments,
-        confined_messages: world.logs.confined_messages,
-        switches: world.switches(),
-        moves: world.moved(),
-    };
     for viewer in 0..world.viewers.len() {
         world.leave(viewer);
     }
@@ -148,6 +127,69 @@ fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
     steps(&mut world, live, began, end, repaired, watch);
     world.check_idle();
     outcome(&world)
+}
+
+/// Plays a plan whose operations bring their own publishers.
+fn play_classes(plan: &Plan, watch: Watch<'_>) -> Outcome {
+    let mut world = plan.world();
+    let (began, mut fault) = (world.now, world.now);
+    let (mut operations, mut classes) = (Operations::default(), Classes::default());
+    let mut run_until = |world: &mut World, until, fault| loop {
+        world.check();
+        classes.check(world, fault);
+        if until <= world.now {
+            break;
+        }
+        world.run_until((world.now + STEP).min(until));
+        watch(world.now.saturating_since(began));
+    };
+    for (due, n, phase) in phases(plan) {
+        run_until(&mut world, began + due, fault);
+        if plan.ops[n].action.is_fault() {
+            fault = world.now;
+        }
+        operations.apply(&mut world, n, &plan.ops[n], phase);
+    }
+    run_until(&mut world, began + plan.end() + IDLE_AFTER, fault);
+    world.check_idle();
+    outcome(&world)
+}
+
+/// The phases of all operations in order of time, each with its operation's number.
+fn phases(plan: &Plan) -> Vec<(Duration, usize, Phase)> {
+    let mut phases: Vec<(Duration, usize, Phase)> = Vec::new();
+    for (n, op) in plan.ops.iter().enumerate() {
+        phases.push((op.at, n, Phase::Begin));
+        let killed_after = match op.action {
+            Action::Drain => Some(DRAIN_TIME),
+            Action::Close => Some(CLOSE_TIME),
+            _ => None,
+        };
+        if let Some(after) = killed_after {
+            phases.push((op.at + after, n, Phase::Middle));
+        }
+        let lasts = !(op.for_.is_zero() || op.action == Action::ExtendCatalogs);
+        if lasts {
+            let least = killed_after.unwrap_or_default() * 2;
+            phases.push((op.at + op.for_.max(least), n, Phase::End));
+        }
+    }
+    phases.sort_by_key(|(at, n, phase)| (*at, *n, *phase as u8));
+    phases
+}
+
+fn outcome(world: &World) -> Outcome {
+    Outcome {
+        hash: world.hash(),
+        events: world.events(),
+        frames: world.viewers.iter().map(|v| v.seen.frames).sum(),
+        false_downs: world.false_downs,
+        fragments: world.fragments,
+        confined_messages: world.logs.confined_messages,
+        switches: world.switches(),
+        moves: world.moved(),
+        autonomous_starts: world.autonomous_starts,
+    }
 }
 
 fn steps(
@@ -189,10 +231,11 @@ fn repair(world: &mut World) {
     }
 }
 
-/// The viewers that operations added, with the operation's number.
+/// The viewers and publishers that operations added, with the operation's number.
 #[derive(Default)]
 struct Operations {
     viewers: Vec<(usize, usize)>,
+    publishers: BTreeMap<usize, usize>,
     /// The operations that have let a node through a closed border.
     slipped: Vec<usize>,
 }
@@ -214,6 +257,14 @@ impl Operations {
                     false => world.publish(stream),
                 }
             }
+            Action::Teach if begins => {
+                let (stream, edges) = (op.a as usize % world.streams.len(), nodes - relays);
+                let (edge, identity) = (relays + op.b as usize % edges, op.b as usize / edges);
+                let publisher = world.add_publisher(stream, edge, format!("teacher-{identity}"));
+                self.publishers.insert(n, publisher);
+                world.publish(publisher);
+            }
+            Action::Teach => world.unpublish(self.publishers[&n]),
             Action::View if begins => {
                 let edge = relays + (op.a % (nodes - relays) as u64) as usize;
                 let stream = (op.b % world.streams.len() as u64) as usize;

@@ -6,19 +6,20 @@ use longspan_core::parse;
 use longspan_proto::{
     control::{self, to_node},
     features,
-    ids::{Generation, NodeId},
+    ids::{Generation, NodeId, RoomName},
 };
 use longspan_relay::{
+    autonomy::Input,
     control::session::{Output, Session},
     forward::RoomTickets,
-    node::{FORGOTTEN_AFTER, RoomWatch},
+    node::RoomWatch,
     probe::monitor::REPORT_INTERVAL,
 };
 use longspan_topology::encoding::decode_version;
 
 use crate::{
     clients::Viewer,
-    control_plane::{self, FromNode},
+    control_plane::FromNode,
     node::Known,
     world::{Event, Tables, World},
 };
@@ -48,7 +49,7 @@ impl World {
             attached: attached.iter().map(ToString::to_string).collect(),
             ..Default::default()
         };
-        let join = state
+        let mut join = state
             .session
             .as_ref()
             .expect("it has booted")
@@ -60,6 +61,9 @@ impl World {
                 groups: self.held_groups(node),
                 ..Default::default()
             });
+        if let Some(hub) = &state.hub {
+            hub.core.complete_join(&mut join);
+        }
         let (join, fresh) = (
             parse::join(join).expect("a valid join"),
             self.control_plane.new_lease(&mut self.rng),
@@ -74,12 +78,20 @@ impl World {
                 self.log(format_args!("{} is welcomed", self.layout.name(node)));
                 let link = &mut self.nodes[node].control;
                 (link.lease, link.welcomed) = (welcome.session, true);
+                let leader =
+                    &self.control_plane.controllers[link.controller.expect("it is connected")];
+                let round_trip = leader.one_way[node] * 2;
+                let is_doubtful = welcome.store.is_some_and(|store| store.is_unaccepted);
+                self.hub_input(node, Input::StoreDoubtful(is_doubtful));
+                self.hub_input(node, Input::Session(true));
+                self.hub_input(node, Input::RoundTrip(round_trip));
                 self.with_session(node, |session, _| session.handle_welcome(now, &welcome));
                 self.neighbours_changed(node);
                 self.report_status(node);
                 self.report_now(node);
                 self.session_timeout(node, self.nodes[node].control.conn);
                 self.replay_old_table(node);
+                self.repeat_releases(node);
             }
             message => {
                 if let to_node::Message::Table(table @ control::Table { base: None, .. }) = &message
@@ -169,6 +181,12 @@ impl World {
                 }
                 Output::Apply(message) => match *message {
                     to_node::Message::Room(room) => self.receive_room(node, room),
+                    to_node::Message::Snapshot(change) => {
+                        self.hub_input(node, Input::Snapshot(change))
+                    }
+                    to_node::Message::Store(store) => {
+                        self.hub_input(node, Input::StoreDoubtful(store.is_unaccepted))
+                    }
                     to_node::Message::Groups(groups) => self.receive_groups(node, groups),
                     to_node::Message::Moves(moves) => self.nodes[node].log.moves = moves.moves,
                     to_node::Message::Policies(policies) => self.receive_policies(node, policies),
@@ -184,6 +202,7 @@ impl World {
     pub(crate) fn report(&mut self, node: usize, boot: u64) {
         if self.nodes[node].boot == boot && self.alive(node) {
             self.retransmit(node);
+            self.keep_calls(node);
             self.report_now(node);
             self.after(REPORT_INTERVAL, Event::Report(node as u32, boot));
         }
@@ -219,17 +238,34 @@ impl World {
         if *viewers == 0 {
             state.watches.remove(room);
             state.known.remove(room);
+        } else if !state.known.contains_key(room) {
+            // A claim may have kept its state.
+            self.room_changed(node, room.clone());
         }
         self.with_session(node, |session, world| session.report_rooms(world.now));
+        self.wake_hub(node, self.now);
     }
 
-    /// Tells an edge's publishers and viewers.
     fn receive_room(&mut self, node: usize, received: control::RoomState) {
         let room = parse::room("room", &received.tenant, &received.room).expect("a name");
         self.nodes[node].rooms.update(received);
-        let Some(received) = self.nodes[node].rooms.get(&room) else {
+        self.wake_hub(node, self.now);
+        self.room_changed(node, room);
+    }
+
+    /// Tells an edge's publishers and viewers.
+    pub(crate) fn room_changed(&mut self, node: usize, room: RoomName) {
+        let state = &self.nodes[node];
+        let Some(received) = state
+            .rooms
+            .get(&room)
+            .filter(|_| state.watches.contains_key(&room))
+        else {
             return;
         };
+        for stream in received.streams.iter().filter(|_| self.is_autonomous(node)) {
+            self.check_shown(node, &room, Generation(stream.generation));
+        }
         let (me, streams) = (self.layout.name(node), &received.streams);
         self.log(format_args!("{me} learns of {}: {streams:?}", room.room));
         let state = &mut self.nodes[node];
@@ -256,9 +292,8 @@ impl World {
         self.receive_tickets(node, &room, tickets);
         for stream in 0..self.streams.len() {
             let state = &self.streams[stream];
-            if state.live && state.edge == node && state.room == room && !self.knows(node, stream) {
-                let event = control_plane::Event::ClaimLost(stream, state.generation);
-                self.after(FORGOTTEN_AFTER, Event::ControlPlane(event));
+            if state.live && state.edge == node && state.room == room {
+                self.keep_claim(stream);
             }
         }
         for viewer in 0..self.viewers.len() {

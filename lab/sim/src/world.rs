@@ -29,6 +29,7 @@ use crate::{
     clock::Clock,
     connection::Conn,
     control_plane::{ControlMessage, ControlPlane},
+    hub::HubEvent,
     impairment::Impairments,
     invariants::Checker,
     node::Node,
@@ -63,6 +64,8 @@ pub enum Tables {
 pub struct Setup {
     /// Relays keep room logs, and all nodes announce the features of this release.
     pub has_logs: bool,
+    /// `controller.snapshot_max_age`. It needs `has_logs`.
+    pub snapshot_max_age: Duration,
     /// Edges get subsets of the nodes and routes, as in a large backbone.
     pub has_subsets: bool,
     /// The seed of all randomness.
@@ -90,6 +93,7 @@ impl Setup {
     pub fn new(seed: u64, tables: Tables) -> Setup {
         Setup {
             has_logs: false,
+            snapshot_max_age: longspan_core::Limits::default().snapshot_max_age,
             has_subsets: false,
             seed,
             tables,
@@ -146,12 +150,16 @@ pub(crate) enum Event {
     Wake(u32),
     Produce(u32, u64),
     Resubscribe(u32),
+    /// The edge of this publisher, which has left, no longer watches the room for it.
+    Unwatch(u32),
     /// The node's process of this boot connects to a controller.
     FindController(u32, u64),
     Report(u32, u64),
     Backups(u32, u64),
     /// The node's session on this connection is due.
     Session(u32, u64),
+    /// For the autonomy of the node's process of this boot.
+    Hub(u32, Box<(u64, HubEvent)>),
     /// A message arrives at a controller or a node.
     Control(Box<ControlMessage>),
     ControlPlane(crate::control_plane::Event),
@@ -222,6 +230,8 @@ pub struct World {
     pub false_downs: u64,
     /// Fragments that have crossed a link.
     pub fragments: u64,
+    /// Publishers that have started at an edge without a controller.
+    pub autonomous_starts: u64,
 }
 
 impl World {
@@ -292,6 +302,7 @@ impl World {
             hash: 0xcbf2_9ce4_8422_2325,
             false_downs: 0,
             fragments: 0,
+            autonomous_starts: 0,
         };
         for node in 0..world.nodes.len() {
             world.boot(node);
@@ -386,6 +397,7 @@ impl World {
             Event::Wake(node)
             | Event::FindController(node, _)
             | Event::Report(node, _)
+            | Event::Hub(node, _)
             | Event::Backups(node, _)
             | Event::Session(node, _) => Some(*node as usize),
             Event::Produce(stream, _) => Some(self.streams[*stream as usize].edge),
@@ -443,6 +455,9 @@ impl World {
             Event::Dial(link) => self.poll_dialer(link as usize),
             Event::Wake(node) => self.wake(node as usize),
             Event::Produce(stream, generation) => self.produce(stream as usize, generation),
+            Event::Unwatch(stream) => {
+                self.change_viewers(self.streams[stream as usize].edge, stream as usize, -1)
+            }
             Event::Resubscribe(viewer) => self.resubscribe(viewer as usize),
             Event::FindController(node, boot) => self.find_controller(node as usize, boot),
             Event::Report(node, boot) => {
@@ -451,6 +466,7 @@ impl World {
             }
             Event::Backups(node, boot) => self.mark_backups(node as usize, boot),
             Event::Session(node, conn) => self.session_timeout(node as usize, conn),
+            Event::Hub(node, event) => self.hub_event(node as usize, *event),
             Event::Control(message) => self.deliver(*message),
             Event::ControlPlane(event) => self.handle_control_event(event),
         }

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use longspan_sim::{Action, Op, Plan, Size, TRACE, Traffic, run, shrink};
+use longspan_sim::{Action, Op, Outcome, Plan, Size, TRACE, Traffic, run, shrink};
 
 use crate::share::share;
 
@@ -20,6 +20,8 @@ const BACKBONE_SEEDS: u64 = 50;
 const RESIDENCY_SEEDS: u64 = 8;
 /// 4 to 8 relays in three countries, 6 classes, three episodes of faults.
 const BORDER_SEEDS: u64 = 16;
+/// The same backbone, 8 rooms whose classes come and go, three outages.
+const SCHOOL_SEEDS: u64 = 12;
 /// Runs to shorten a failing plan.
 const SHRINKING: usize = 60;
 
@@ -32,17 +34,23 @@ fn asked(name: &str) -> Option<u64> {
 }
 
 /// Runs a [`share`] of the first `count` seeds on all cores; or of `SIM_SEEDS` seeds from `SIM_FIRST`; or only `SIM_SEED`.
+/// No further seed begins after `SIM_FOR_S` seconds.
 fn seeds(size: Size, count: u64) {
     if let Some(seed) = asked("SIM_SEED") {
-        return one(seed, size);
+        one(seed, size);
+        return;
     }
     let first = asked("SIM_FIRST").unwrap_or(0);
     let seeds = share(first..first + asked("SIM_SEEDS").unwrap_or(count));
+    let end = asked("SIM_FOR_S").map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let next = AtomicUsize::new(0);
     let workers = thread::available_parallelism().map_or(1, usize::from);
     let failed = thread::scope(|scope| {
         let worker = || {
             loop {
+                if end.is_some_and(|end| end <= Instant::now()) {
+                    return None;
+                }
                 let seed = *seeds.get(next.fetch_add(1, Ordering::Relaxed))?;
                 let plan = Plan::draw(seed, size);
                 if let Err(failure) = run(&plan) {
@@ -58,6 +66,7 @@ fn seeds(size: Size, count: u64) {
     if let Some((plan, failure)) = failed {
         fail(&plan, failure);
     }
+    println!("{} seeds from {first}", next.into_inner().min(seeds.len()));
 }
 
 fn fail(plan: &Plan, failure: longspan_sim::Failure) -> ! {
@@ -71,7 +80,7 @@ fn fail(plan: &Plan, failure: longspan_sim::Failure) -> ! {
 }
 
 /// Plays one seed, with the operations in `SIM_OPS` instead of its own. `SIM_TRACE` logs the events.
-fn one(seed: u64, size: Size) {
+fn one(seed: u64, size: Size) -> Outcome {
     TRACE.store(std::env::var_os("SIM_TRACE").is_some(), Ordering::Relaxed);
     let mut plan = Plan::draw(seed, size);
     if let Ok(ops) = std::env::var("SIM_OPS") {
@@ -81,7 +90,10 @@ fn one(seed: u64, size: Size) {
     }
     let began = Instant::now();
     match run(&plan) {
-        Ok(outcome) => println!("{outcome:?} in {:?}", began.elapsed()),
+        Ok(outcome) => {
+            println!("{outcome:?} in {:?}", began.elapsed());
+            outcome
+        }
         Err(failure) => fail(&plan, failure),
     }
 }
@@ -114,6 +126,18 @@ fn residency_holds_for_media_and_messages() {
 #[test]
 fn classes_outlast_a_bad_day_at_the_border() {
     seeds(Size::Border, BORDER_SEEDS);
+}
+
+#[test]
+fn classes_start_without_a_controller() {
+    seeds(Size::School, SCHOOL_SEEDS);
+}
+
+#[test]
+fn admissions_stop_when_a_partition_outlasts_the_snapshot() {
+    let max_age = Duration::from_secs(asked("SIM_PARTITION_S").unwrap_or(240));
+    let outcome = one(asked("SIM_SEED").unwrap_or(0), Size::LongPartition(max_age));
+    assert!(outcome.autonomous_starts > 0, "{outcome:?}");
 }
 
 /// A confined class loses its link while the route table lacks its policy.
@@ -197,7 +221,7 @@ fn the_same_seed_is_the_same_run() {
         seconds: 60,
         faults: 10,
     };
-    for size in [Size::Forwarding, Size::Lossy, backbone] {
+    for size in [Size::Forwarding, Size::Lossy, Size::School, backbone] {
         let plan = Plan::draw(7, size);
         let runs = [run(&plan), run(&plan)].map(|run| run.expect("no invariant is broken"));
         assert_eq!(runs[0], runs[1]);

@@ -29,6 +29,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 // limit: replaced encoders that an edge remembers | tenant | A further one takes its stream back when it reconnects
 const MAX_REPLACED: usize = 256;
 
+type Key = (RoomName, Stream);
+
 /// When a publisher last received something from its client.
 pub(super) type LastReceived = Arc<Mutex<Instant>>;
 
@@ -37,7 +39,7 @@ pub(super) type LastReceived = Arc<Mutex<Instant>>;
 pub(crate) struct Rivals {
     hasher: RandomState,
     replaced: Mutex<HashMap<Encoder, Retries>>,
-    newest: Mutex<HashMap<(RoomName, Stream), Weak<Mutex<Instant>>>>,
+    newest: Mutex<HashMap<Key, Weak<Mutex<Instant>>>>,
 }
 
 /// What stays the same when an encoder reconnects.

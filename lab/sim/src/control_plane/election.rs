@@ -87,6 +87,7 @@ impl World {
                 snapshot,
             },
         );
+        self.supply_snapshot(c);
         let every = self.control_plane.limits.election_ttl / 3;
         self.after(every, world::Event::ControlPlane(Event::Renew(c, boot)));
     }

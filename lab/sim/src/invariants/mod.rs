@@ -10,7 +10,7 @@ use std::{
 };
 
 use longspan_proto::{
-    ids::{Generation, NodeId, Position, TrackId},
+    ids::{Generation, NodeId, Position, RoomName, TrackId},
     time::Time,
     wire::{Message, Start},
 };
@@ -57,6 +57,14 @@ pub enum Invariant {
     Redundant,
     /// The leader reports a loss of the store until it is accepted, and none otherwise.
     LossReported,
+    /// Every class that the rules allow starts.
+    ClassStarts,
+    /// None starts outside its residency, or on settings that are out of reach or too old.
+    ClassRefused,
+    /// Of two publishers of a stream whose edges reach each other one remains, and the store has that one.
+    OnePublisher,
+    /// A room's placement group differs between edges only by a move.
+    OneLog,
 }
 
 impl fmt::Display for Invariant {
@@ -78,6 +86,10 @@ impl fmt::Display for Invariant {
             Invariant::ClassContinues => "a class continues",
             Invariant::Redundant => "redundant",
             Invariant::LossReported => "loss reported",
+            Invariant::ClassStarts => "a class starts",
+            Invariant::ClassRefused => "a class is refused",
+            Invariant::OnePublisher => "one publisher",
+            Invariant::OneLog => "one log",
         };
         f.write_str(name)
     }
@@ -99,7 +111,9 @@ macro_rules! holds {
     };
 }
 
+pub(crate) mod classes;
 mod fed;
+mod generations;
 pub(crate) mod liveness;
 mod residency;
 
@@ -113,6 +127,8 @@ type Asked = HashMap<u64, (TrackId, Position)>;
 
 /// What the checks remember.
 pub(crate) struct Checker {
+    /// The generations of each room's stream that were published, with the edge.
+    chosen: BTreeMap<RoomName, BTreeMap<Generation, usize>>,
     /// When each cycle of upstreams was first seen.
     cycles: BTreeMap<(usize, TrackId), Time>,
     /// The subscriptions of each node's peers.
@@ -126,6 +142,7 @@ pub(crate) struct Checker {
 impl Checker {
     pub fn new(nodes: usize) -> Checker {
         Checker {
+            chosen: BTreeMap::new(),
             cycles: BTreeMap::new(),
             asked: vec![HashMap::new(); nodes],
             touched: vec![false; nodes],
