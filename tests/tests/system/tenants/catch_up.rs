@@ -26,22 +26,36 @@ async fn two_edges_that_crashed_without_a_log_report_one_class_without_an_erased
     backbone.run_line("tenant set north --home sg");
     let homed = api.post("/rooms", json!({"room": "art"})).await;
     assert_eq!(homed["home"], "sg");
-    eventually("the group at its home", async || api.get("/rooms/art").await["placement"]["region"] == "sg").await;
+    eventually("the group at its home", async || {
+        api.get("/rooms/art").await["placement"]["region"] == "sg"
+    })
+    .await;
     backbone.run_line("lab node kill controller-1");
 
     let (hk, sg) = (backbone.region("hk"), backbone.region("sg"));
     let mut sockets = Vec::new();
     for (region, identity) in [(&sg, "anna"), (&sg, "erik"), (&hk, "benjamin")] {
-        let (edge, token) = (region.http.replacen("http", "ws", 1), school.student("math", identity));
+        let (edge, token) = (
+            region.http.replacen("http", "ws", 1),
+            school.student("math", identity),
+        );
         let url = format!("{edge}/rooms/math/messages?token={token}");
         sockets.push(eventually("admission", async || connect_async(&url).await.ok()).await);
-        eventually("the join is on disk", async || has_stored(&backbone, &region.edge, identity)).await;
+        eventually("the join is on disk", async || {
+            has_stored(&backbone, &region.edge, identity)
+        })
+        .await;
     }
     for step in ["kill hk-edge-1", "kill sg-edge-1", "restart controller-1"] {
         backbone.run_line(&format!("lab node {step}"));
     }
-    eventually("the leader", async || super::events::status(api, "/webhooks").await == 200).await;
-    let erased = api.post("/participants/erase", json!({"identity": "erik"})).await;
+    eventually("the leader", async || {
+        super::events::status(api, "/webhooks").await == 200
+    })
+    .await;
+    let erased = api
+        .post("/participants/erase", json!({"identity": "erik"}))
+        .await;
     for edge in [&hk.edge, &sg.edge] {
         backbone.run_line(&format!("lab node restart {edge}"));
     }
@@ -54,10 +68,12 @@ async fn two_edges_that_crashed_without_a_log_report_one_class_without_an_erased
     assert_eq!(class["participants"], 2, "{class}");
     let events = api.get("/rooms/math/events").await;
     let events = events["events"].as_array().unwrap();
-    let joins = events.iter().filter(|event| event["type"] == "participant.joined");
-let identities = Vec::from_iter(joins.map(|event| &event["data"]["identity"]));
+    let joins = events
+        .iter()
+        .filter(|event| event["type"] == "participant.joined");
+    let identities = Vec::from_iter(joins.map(|event| &event["data"]["identity"]));
     assert_eq!(identities, ["anna", "benjamin"]);
-assert_eq!(events.len(), 6, "{events:?}");
+    assert_eq!(events.len(), 6, "{events:?}");
     assert!(events[4]["data"]["at_ms"].as_u64() < erased["erasure"]["before_ms"].as_u64());
     assert!(!has_stored(&backbone, &sg.edge, ""));
 }
