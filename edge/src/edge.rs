@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use longspan_access::{
     auth::{self, Auth},
+    saved_keys::SavedKeys,
     webhook::{self, Webhook},
 };
 use longspan_messages::Messages;
@@ -94,6 +95,7 @@ impl Edge {
             limits,
         } = config;
         let webhook = Webhook::new(webhook)?;
+        let saved_keys = node.data_dir.as_ref().map(|dir| SavedKeys::new(dir, &auth));
         let auth = Auth::new(&auth)?;
         let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref())?;
         let certificate = tls.map(|tls| tls.certificate);
@@ -111,6 +113,7 @@ impl Edge {
         let node = Node::bind(node).await?;
         let config = longspan_rooms::Config {
             auth,
+            saved_keys,
             webhook,
             steering,
             limit: limits.streams.rooms,
@@ -194,6 +197,7 @@ impl Edge {
         let node_stop = CancellationToken::new();
         let node = tokio::spawn(essential("node", node.run(node_stop.clone())));
         tasks.spawn(essential("rooms", rooms.clone().run()));
+        tasks.spawn(essential("surveys", rooms.clone().serve_surveys()));
         tasks.spawn(essential("streams", streams.clone().run()));
         tasks.spawn(essential("LiveKit calls", shared.livekit.clone().run()));
         let router = http::router(shared.clone());

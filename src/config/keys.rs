@@ -255,6 +255,8 @@ pub const KEYS: &[Key] = &[
     key("auth.webhook_timeout_s", Kind::Number, EDGE, "Webhook timeout, in seconds").or("2").reloads(),
     key("auth.webhook_allow_unanswered", Kind::Flag, EDGE, "Allow all requests while the webhook does not respond. If false, they are denied").or("false").reloads(),
     key("auth.renew", Kind::Flag, EDGE, "Keep auth.jwt_keys in sync with the controllers; for edges that joined with a token").or("false"),
+    key("auth.save_secrets", Kind::Flag, EDGE, "Keep tenants' HS256 secrets in data.dir, encrypted, to admit their users after a restart without a controller. If false, they stay in memory and saved ones are deleted; public keys are saved either way").or("true"),
+    key("auth.encryption_key", Kind::Path, EDGE, "File with at least 32 random bytes that encrypt the saved secrets; keep it off the data disk (default: keyring.key in data.dir, which the edge creates)"),
     key("auth.tenant", Kind::Text, EDGE, "For a school's own edge: the tenant in its certificate. It admits only that tenant's users, and has the controllers verify HS256 tokens"),
     key("recording.enabled", Kind::Flag, EDGE, "Let the controller assign recordings to this edge, which needs data.dir. It serves replays either way").or("true"),
     key("recording.directory", Kind::Path, EDGE, "Where recordings are stored when no S3 store is configured. Edges on several machines must share it (default: recordings in data.dir)"),

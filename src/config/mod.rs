@@ -487,6 +487,10 @@ pub struct Auth {
     pub jwt_keys: Option<PathBuf>,
     /// The controllers keep that file up to date.
     pub renew: bool,
+    /// The controllers' secrets are kept in the data directory.
+    pub save_secrets: bool,
+    /// The file with the key that encrypts them.
+    pub encryption_key: Option<PathBuf>,
     /// Streams end with the token of who publishes or plays them.
     pub streams_end: bool,
     /// The only tenant that this edge serves.
@@ -505,6 +509,8 @@ impl Default for Auth {
             open: false,
             jwt_keys: None,
             renew: false,
+            save_secrets: true,
+            encryption_key: None,
             streams_end: false,
             tenant: None,
             webhook: None,

@@ -106,6 +106,7 @@ pub async fn bind(
         let keep = essential("ACME", acme.keep());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(keep));
     }
+    let rooms = ready.streams().rooms.clone();
     let (ready, acme_state) = (node::ready(ready.node().clone(), warnings), acme.clone());
     Ok(BoundRole {
         run: Box::pin(
@@ -115,6 +116,7 @@ pub async fn bind(
         ),
         ready: Arc::new(move || {
             let mut warnings = ready()?;
+            rooms.ready()?;
             warnings.extend(acme.as_ref().and_then(|acme| acme.warning()));
             Ok(warnings)
         }),
@@ -270,6 +272,14 @@ pub fn auth(auth: &config::Auth) -> Outcome<auth::Config> {
         Some(file) => jwt_keys::read(file)?,
         None => Default::default(),
     };
+    let encryption_key = auth.encryption_key.as_ref().map(|file| {
+        std::fs::read(file).map_err(|why| {
+            Failure::failed(format!(
+                "cannot read auth.encryption_key {}: {why}",
+                file.display()
+            ))
+        })
+    });
     Ok(auth::Config {
         open: auth.open,
         jwt_keys,
@@ -279,6 +289,8 @@ pub fn auth(auth: &config::Auth) -> Outcome<auth::Config> {
             .is_some_and(|file| auth.renew || file.exists()),
         streams_end: auth.streams_end,
         tenant: auth.tenant.clone(),
+        secrets_in_memory: !auth.save_secrets,
+        encryption_key: encryption_key.transpose()?,
     })
 }
 

@@ -110,10 +110,11 @@ fn crates_point_only_where_the_architecture_says() {
                 "transcode",
             ],
         ),
-        ("access", vec!["clock", "http", "proto", "relay"]),
+        ("access", vec!["clock", "files", "http", "proto", "relay"]),
         (
             "rooms",
             vec![
+                "api",
                 "clock",
                 "http",
                 "proto",
@@ -152,6 +153,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "edge",
             vec![
+                "api",
                 "clock",
                 "proto",
                 "task",

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use crate::{Group, RoomSettings, UnreachedEdge};
 
 /// A room.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Room {
     /// Its name.
     pub room: String,
@@ -36,7 +36,7 @@ pub struct Room {
     /// How it was created or ended.
     #[serde(flatten)]
     pub settings: RoomSettings,
-    /// The edges that have not confirmed its settings. Only in the response to its creation.
+    /// The edges that have not confirmed its settings. Only in the response to its creation, and from an edge without a controller.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreached: Vec<UnreachedEdge>,
 }

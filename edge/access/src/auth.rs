@@ -14,6 +14,7 @@
 
 mod keys;
 pub(crate) mod remote;
+mod server_api;
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -55,6 +56,10 @@ pub struct Config {
     pub streams_end: bool,
     /// The only tenant whose users are admitted. The controllers verify their HS256 tokens.
     pub tenant: Option<Tenant>,
+    /// The controllers' secrets are never written to the disk.
+    pub secrets_in_memory: bool,
+    /// Encrypts them there, with at least [`MIN_SECRET`] bytes; none: a key in the data directory.
+    pub encryption_key: Option<Vec<u8>>,
 }
 
 impl fmt::Debug for Config {
@@ -82,6 +87,9 @@ pub enum ConfigError {
         /// The secret's length.
         len: usize,
     },
+    /// The same for the key of the saved secrets.
+    #[error("auth.encryption_key has {0} bytes; it needs at least {MIN_SECRET}")]
+    ShortEncryptionKey(usize),
     /// Nobody could ever connect.
     #[error("auth: nobody can connect to this edge; set auth.open or auth.jwt_keys")]
     NobodyEnters,
@@ -361,6 +369,7 @@ struct VideoGrants {
     can_publish_data: Option<bool>,
     hidden: Option<bool>,
     room_admin: serde_json::Value,
+    room_create: serde_json::Value,
 }
 
 impl Auth {
@@ -375,6 +384,12 @@ impl Auth {
     /// Replaces the keys that the controllers have sent.
     pub(crate) fn set_keyring(&self, keyring: &Keyring) {
         *self.stored.write() = StoredKeys::new(keyring);
+    }
+
+    /// Whether some token, or none, would be accepted without a controller.
+    pub(crate) fn admits_anybody(&self) -> bool {
+        let keys = self.keys.read();
+        keys.is_open || self.stored.read().has_any(&keys.configured)
     }
 
     /// Whether the controllers may find further keys on request.
@@ -406,7 +421,7 @@ impl Auth {
                 Err(Denied::Missing)
             };
         };
-        let (claims, bound) = self.verify(token)?;
+        let (claims, bound) = self.verify(token, |key| key.tenant.clone())?;
         Auth::grant(claims, bound, room, verb, now)
     }
 
@@ -511,8 +526,8 @@ impl Auth {
         self.keys.read().streams_end
     }
 
-    /// The token's claims, and the tenant of its key.
-    fn verify(&self, token: &str) -> Result<(Claims, Option<Tenant>), Denied> {
+    /// The token's claims, and what `read` takes from its key.
+    fn verify<T>(&self, token: &str, read: impl FnOnce(&Key) -> T) -> Result<(Claims, T), Denied> {
         if token.len() > MAX_TOKEN {
             return Err(Denied::Invalid(format!(
                 "it has {} bytes; the limit is {MAX_TOKEN}",
@@ -541,7 +556,7 @@ impl Auth {
         validation.validate_aud = false;
         for key in candidates {
             match jsonwebtoken::decode::<Claims>(token, &key.key, &validation) {
-                Ok(data) => return Ok((data.claims, key.tenant.clone())),
+                Ok(data) => return Ok((data.claims, read(key))),
                 Err(error) if *error.kind() == ErrorKind::InvalidSignature => {}
                 // The signature is right, and a claim has the wrong type.
                 Err(error) => return Err(unreadable(error)),

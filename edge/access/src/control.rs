@@ -28,7 +28,8 @@ pub struct Rights {
     pub messages: bool,
 }
 
-fn restriction<'a>(control: &'a RoomControl, identity: &str) -> Option<&'a Restriction> {
+/// What applies to an identity in place of its tokens.
+pub fn restriction<'a>(control: &'a RoomControl, identity: &str) -> Option<&'a Restriction> {
     let all = &control.restrictions;
     all.get(
         all.binary_search_by(|it| it.identity.as_str().cmp(identity))

@@ -2,6 +2,7 @@
 //!
 //! * Credentials: tokens ([`auth`], with their [`grants`]) and [stream keys](stream_key), which the [`Verifier`]
 //!   checks; and what edges issue themselves, for a [`redirect`] and [for a CDN](cdn_signature).
+//! * [`saved_keys`]: what lets an edge check them after a restart without a controller.
 //! * Restrictions: a room's [`control`] (removals, bans, mutes), and the application's [`webhook`].
 
 pub mod auth;
@@ -10,6 +11,7 @@ pub mod control;
 pub mod controller;
 pub mod grants;
 pub mod redirect;
+pub mod saved_keys;
 pub mod stream_key;
 mod verifier;
 pub mod webhook;

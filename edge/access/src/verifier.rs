@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use longspan_clock::unix_seconds;
+use longspan_clock::{unix_ms, unix_seconds};
 use longspan_proto::{
     control::Keyring,
     ids::{Room, Stream},
@@ -11,12 +11,14 @@ use longspan_proto::{
 use longspan_relay::node::Handle;
 use tokio::{
     sync::{Mutex, watch},
+    task::spawn_blocking,
     time::{Instant, timeout},
 };
 
 use crate::{
     auth::{Access, Auth, Denied, Verb, remote::Verdicts},
     controller::{self, Keys},
+    saved_keys::{Saved, SavedKeys},
     stream_key,
 };
 
@@ -25,6 +27,10 @@ use crate::{
 pub const CONTROLLER_WAIT: Duration = Duration::from_secs(1);
 /// How long an edge may take to reach a controller after either has started.
 pub const RECONNECT_WAIT: Duration = Duration::from_secs(5);
+/// How often the saved keys are compared with those in use. A new keyring is saved at once.
+const SAVE_INTERVAL: Duration = Duration::from_millis(250);
+/// By how much the saved time of their confirmation may lag, unless that is more than a tenth of their lifetime.
+const SAVED_LAG: Duration = Duration::from_secs(60);
 
 /// Verifies the tokens and stream keys of one edge's users.
 pub struct Verifier {
@@ -39,13 +45,25 @@ pub struct Verifier {
     /// When the controller last fetched the key sets for this edge.
     keys_refreshed: Mutex<Option<Instant>>,
     verdicts: Verdicts,
+    disk: Option<SavedKeys>,
+    /// The keys from the disk until a controller sends some, and whether `auth` has them. Locked after `keyring`.
+    restored: parking_lot::Mutex<Option<(Saved, bool)>>,
+    shared_key: parking_lot::Mutex<Vec<u8>>,
 }
 
 impl Verifier {
     /// For a node that does not run yet.
-    pub fn new(node: Handle, auth: Auth) -> Verifier {
+    pub fn new(node: Handle, auth: Auth, disk: Option<SavedKeys>) -> Verifier {
         let keys = Keys::receive(&node);
+        let saved = disk.as_ref().and_then(SavedKeys::load);
+        if let Some(saved) = &saved {
+            auth.set_keyring(&saved.revocations());
+        }
+        let shared_key = saved.as_ref().map(|it| it.shared_key.clone());
         Verifier {
+            disk,
+            restored: saved.map(|saved| (saved, false)).into(),
+            shared_key: shared_key.unwrap_or_default().into(),
             auth,
             keyring: keys.keyring.clone().into(),
             keys,
@@ -56,7 +74,67 @@ impl Verifier {
         }
     }
 
-    /// Takes the controllers' keys if they have changed.
+    /// The key that all edges share, which is saved with the others; empty: none.
+    pub fn shared_key(&self) -> Vec<u8> {
+        self.shared_key.lock().clone()
+    }
+
+    /// Takes it from a controller's message, unless that has none.
+    pub fn set_shared_key(&self, key: &[u8]) {
+        if !key.is_empty() {
+            key.clone_into(&mut self.shared_key.lock());
+        }
+    }
+
+    /// Why no token can be checked, as text for `/readyz`.
+    pub fn ready(&self) -> Result<(), String> {
+        self.update_keyring();
+        let why = "no controller is reachable, and this edge has no usable keys for users' tokens";
+        let is_ready = self.node.has_controller() || self.auth.admits_anybody();
+        is_ready.then_some(()).ok_or_else(|| why.to_owned())
+    }
+
+    /// Keeps the keys on the disk up to date, from the first snapshot on.
+    pub async fn save_keys(&self) {
+        let Some(disk) = &self.disk else {
+            return;
+        };
+        let (mut sent, mut last, mut last_ms) = (self.keys.keyring.clone(), None, 0_u64);
+        while !matches!(timeout(SAVE_INTERVAL, sent.changed()).await, Ok(Err(_))) {
+            // First, so that the keys are never older than their time says.
+            let known = self.node.knowledge();
+            let Some((age, keyring)) = known.age.zip(sent.borrow_and_update().clone()) else {
+                continue;
+            };
+            let confirmed_ms = unix_ms().saturating_sub(age.as_millis() as u64);
+            let current = Some((keyring.clone(), self.shared_key(), known.max_age));
+            let lag = Duration::from_millis(last_ms.abs_diff(confirmed_ms));
+            let changed = current != last;
+            if !changed && lag < (known.max_age / 10).clamp(SAVE_INTERVAL, SAVED_LAG) {
+                continue;
+            }
+            let mut saved = Saved {
+                confirmed_ms,
+                keyring: Keyring::clone(&keyring),
+                shared_key: self.shared_key(),
+            };
+            if known.max_age.is_zero() {
+                saved = saved.without_secrets();
+            }
+            let disk = disk.clone();
+            let result = spawn_blocking(move || disk.save(&saved, changed)).await;
+            let result = result.unwrap_or_else(|why| Err(why.into()));
+            if result.is_ok() {
+                (last, last_ms) = (current, confirmed_ms);
+            }
+            let warning = result.err().map(|why| {
+                format!("cannot save the users' keys, so a restart may need a controller: {why}")
+            });
+            self.node.set_warning("keyring", warning);
+        }
+    }
+
+    /// Takes the controllers' keys if they have changed. Before the first, uses the saved ones while they are valid.
     fn update_keyring(&self) {
         let mut sent = self.keyring.lock();
         if sent.has_changed().unwrap_or(false)
@@ -64,6 +142,28 @@ impl Verifier {
         {
             self.auth.set_keyring(keyring);
             self.verdicts.clear();
+            *self.restored.lock() = None;
+        } else if let Some((saved, is_used)) = &mut *self.restored.lock() {
+            let known = self.node.knowledge();
+            // The file has its own time, because it may have missed changes that the node's has not.
+            let age = Duration::from_millis(unix_ms().saturating_sub(saved.confirmed_ms));
+            let is_valid = known.check().is_ok() && age < known.max_age;
+            match (std::mem::replace(is_used, is_valid), is_valid) {
+                (false, true) => self.auth.set_keyring(&saved.keyring),
+                (true, false) => self.auth.set_keyring(&saved.revocations()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Waits for the controllers' first keys, until the edge has run for this long.
+    async fn await_first_keys(&self, limit: Duration) {
+        let (mut sent, left) = (
+            self.keys.keyring.clone(),
+            limit.saturating_sub(self.started.elapsed()),
+        );
+        if !left.is_zero() {
+            let _ = timeout(left, sent.wait_for(Option::is_some)).await;
         }
     }
 
@@ -104,16 +204,14 @@ impl Verifier {
             self.auth.admit(secret, room, verb, now())
         };
         let token = secret.unwrap_or_default();
+        if secret.is_some() && self.restored.lock().is_some() {
+            // A key may have been revoked while the edge was down.
+            self.await_first_keys(CONTROLLER_WAIT).await;
+        }
         let mut admitted = admit();
         if matches!(admitted, Err(Denied::UnknownKey)) && self.keys.keyring.borrow().is_none() {
             // An edge that has restarted is ready as soon as it has a relay, which may be before it has the keys.
-            let age = self.started.elapsed();
-            let mut sent = self.keys.keyring.clone();
-            let _ = timeout(
-                RECONNECT_WAIT.saturating_sub(age),
-                sent.wait_for(Option::is_some),
-            )
-            .await;
+            self.await_first_keys(RECONNECT_WAIT).await;
             admitted = admit();
         }
         match admitted {
@@ -134,6 +232,12 @@ impl Verifier {
             }
             result => result,
         }
+    }
+
+    /// Checks the token of a call of LiveKit's server API without a controller. `ends`: the call ends the room.
+    pub fn check_call(&self, token: &str, room: &Room, ends: bool) -> Result<Access, Denied> {
+        self.update_keyring();
+        self.auth.admit_call(token, room, ends, unix_seconds())
     }
 
     /// Checks a stream key, and that it is for the stream that its publisher has `named`.

@@ -1,13 +1,73 @@
 //! An edge's requests to the controller about rooms. Its node carries them.
 
+use std::time::Duration;
+
+use longspan_access::CONTROLLER_WAIT;
 use longspan_proto::{
     control::{
         ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest, FoundRecordings,
-        HttpReply, HttpRequest, RoomServiceReply, RoomServiceRequest,
+        HttpReply, HttpRequest, RoomActions, RoomServiceReply, RoomServiceRequest,
     },
     ids::RoomName,
 };
 use longspan_relay::node::{ClaimError, Handle};
+use tokio::time::timeout;
+
+use crate::room::Room;
+
+/// How long a controller has for a request that the edge could serve itself. `longspan-client` gives an edge 8 s.
+const MODERATION_WAIT: Duration = Duration::from_secs(5);
+
+/// Whether this edge may decide room actions.
+pub fn may_act(node: &Handle) -> bool {
+    let known = node.knowledge();
+    known.age.is_some() && !known.max_age.is_zero()
+}
+
+/// Whether it does so without trying a controller.
+pub fn acts_at_once(node: &Handle) -> bool {
+    !node.has_controller() && may_act(node)
+}
+
+/// The same as [`control_room`], after the controller has learnt of the room and of its earlier actions.
+pub async fn administer(
+    node: &Handle,
+    room: &Room,
+    actor: &str,
+    request: &HttpRequest,
+) -> Result<HttpReply, ClaimError> {
+    let sent = control_room(node, room.name(), actor, request);
+    if !may_act(node) {
+        return sent.await;
+    }
+    let in_order = async {
+        room.known(CONTROLLER_WAIT).await;
+        let earlier = &RoomActions {
+            node: node.id().to_string(),
+            actions: node.actions(room.name()),
+        };
+        // Otherwise a ban that is recorded later would undo this unban.
+        if request.method != "GET" && !earlier.actions.is_empty() {
+            node.request(|mut session| async move {
+                session.client.record_actions(earlier.clone()).await
+            })
+            .await?;
+        }
+        sent.await
+    };
+    let late = |_| ClaimError::Unavailable(format!("no response within {MODERATION_WAIT:?}"));
+    timeout(MODERATION_WAIT, Box::pin(in_order))
+        .await
+        .map_err(late)?
+}
+
+/// Whether a reply leaves the request to this edge: no controller has answered, or its store is down.
+pub fn is_left_to_edge(node: &Handle, reply: &Result<HttpReply, ClaimError>) -> bool {
+    matches!(
+        reply,
+        Err(ClaimError::Unavailable(_)) | Ok(HttpReply { status: 503, .. })
+    ) && may_act(node)
+}
 
 /// Sends a request of the room's administrator `actor` to the operator API.
 pub async fn control_room(

@@ -7,6 +7,7 @@
 //! * [`Rooms::authorize`] applies `longspan-access` and the room's limits. Its [`Permit`] says when the session ends.
 //! * A [`Room`] has its state from the controllers, and its [`roster`].
 //! * Users who are to be served elsewhere: [`steering`], [`drain`] and [`cdn`].
+//! * While no controller answers: [`moderation`], and the [`survey`] of a room's other edges.
 //! * What each user costs and gets: [`metrics`] and [`sessions`].
 
 mod authorize;
@@ -15,6 +16,7 @@ pub mod clock;
 pub mod controller;
 pub mod drain;
 pub mod metrics;
+pub mod moderation;
 mod permit;
 mod protocol;
 mod room;
@@ -22,6 +24,7 @@ mod rooms;
 pub mod roster;
 pub mod sessions;
 pub mod steering;
+pub mod survey;
 
 pub use authorize::{Action, Credential};
 pub use longspan_relay::pools;

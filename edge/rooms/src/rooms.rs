@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use longspan_access::{Verifier, auth::Auth, webhook::Webhook};
+use longspan_access::{Verifier, auth::Auth, saved_keys::SavedKeys, webhook::Webhook};
 use longspan_clock::unix_ms;
 use longspan_proto::ids::RoomName;
 use longspan_relay::{
@@ -47,6 +47,8 @@ pub type SendDirect = Box<dyn Fn(Bytes) -> u32 + Send + Sync>;
 pub struct Config {
     /// Checks tokens.
     pub auth: Auth,
+    /// Where their keys are saved; none: there is no data directory.
+    pub saved_keys: Option<SavedKeys>,
     /// Calls the application.
     pub webhook: Webhook,
     /// How users are sent to edges.
@@ -106,11 +108,14 @@ impl Rooms {
     /// Nothing happens in the background until [`run`](Rooms::run).
     pub fn new(node: Handle, config: Config) -> Rooms {
         crate::metrics::describe();
+        let verifier = Verifier::new(node.clone(), config.auth, config.saved_keys);
+        let steering = Steering::new(node.clone(), config.steering);
+        steering.restore(&verifier.shared_key());
         Rooms {
-            verifier: Verifier::new(node.clone(), config.auth),
+            verifier,
             webhook: config.webhook,
             admission: Admission::new(node.clone()),
-            steering: Steering::new(node.clone(), config.steering),
+            steering,
             sessions: Sessions::default(),
             tasks: TaskTracker::new(),
             movable: TaskTracker::new(),
@@ -128,7 +133,7 @@ impl Rooms {
         }
     }
 
-    /// Follows drains and removes unused rooms, until the edge stops.
+    /// Follows drains, saves keys and removes unused rooms, until the edge stops.
     pub async fn run(self: Arc<Self>) {
         let sweep = async {
             loop {
@@ -136,8 +141,19 @@ impl Rooms {
                 self.sweep(now());
             }
         };
-        let both = async { tokio::join!(self.admission.follow_directory(), sweep) };
-        self.stop.run_until_cancelled(both).await;
+        let all = async {
+            tokio::join!(
+                self.admission.follow_directory(),
+                self.verifier.save_keys(),
+                sweep
+            )
+        };
+        self.stop.run_until_cancelled(all).await;
+    }
+
+    /// Why no user could be admitted, as text for `/readyz`.
+    pub fn ready(&self) -> Result<(), String> {
+        self.verifier.ready()
     }
 
     /// The room of this name. From now on its state is followed.

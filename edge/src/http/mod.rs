@@ -23,6 +23,7 @@ mod range;
 mod redirect;
 mod replay;
 mod room;
+mod room_actions;
 mod room_admin;
 mod room_info;
 mod router;

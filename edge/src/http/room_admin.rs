@@ -18,6 +18,7 @@ use longspan_rooms::{Action, Protocol, controller};
 use super::{
     caller::Caller,
     error::{ApiError, Errors},
+    room_actions::Request,
 };
 use crate::shared::Shared;
 
@@ -28,6 +29,7 @@ pub(super) const MAX_BODY: usize = 16 << 10;
 ///
 /// With a token that has `video.roomAdmin`, sends a request to the operator API and returns its response. All
 /// operations with the role `room_admin` are available, such as `POST participants/IDENTITY/remove` and `POST end`.
+/// While no controller answers, the edge serves those that a class needs, and the others get 503.
 #[utoipa::path(post, path = "/api/v1/rooms/{room}/{*operation}", operation_id = "moderate_room", tag = "rooms",
     params(
         ("room" = String, Path, description = "Room name"),
@@ -42,7 +44,8 @@ pub(super) async fn forward(
     caller: Caller,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, ApiError> {
-    let room = Room::new(path?.first().map_or("", String::as_str))?;
+    let path = path?;
+    let room = Room::new(path.first().map_or("", String::as_str))?;
     let action = Action::Administer(room);
     let permit = caller.authorize(Protocol::http("http"), action).await?;
     let body = body.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;
@@ -59,14 +62,36 @@ pub(super) async fn forward(
             .collect(),
         body,
     };
-    let (room, identity) = (&permit.access.room, &permit.access.identity);
-    let reply = controller::control_room(&shared.streams.node, room, identity, &request).await;
+    let (node, room) = (&shared.rooms.node, shared.rooms.get(&permit.access.room)?);
+    let local = Request {
+        shared: &shared,
+        room: &room,
+        actor: &permit.access.identity,
+        method: &method,
+        operation: path.get(1).map_or("", String::as_str),
+        uri: &uri,
+        body: &request.body,
+    };
+    if controller::acts_at_once(node)
+        && let Some(response) = local.serve().await?
+    {
+        return Ok(response);
+    }
+    let reply = controller::administer(node, &room, local.actor, &request).await;
+    if controller::is_left_to_edge(node, &reply)
+        && let Some(response) = local.serve().await?
+    {
+        return Ok(response);
+    }
     let reply = reply.map_err(|error| {
-        let status = match error {
-            ClaimError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
-            _ => StatusCode::BAD_GATEWAY,
+        let (status, why) = match error {
+            ClaimError::Unavailable(_) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("this operation needs a controller: {error}"),
+            ),
+            _ => (StatusCode::BAD_GATEWAY, error.to_string()),
         };
-        ApiError::new(status, "unavailable", error.to_string())
+        ApiError::new(status, "unavailable", why)
     })?;
     let status = u16::try_from(reply.status)
         .ok()

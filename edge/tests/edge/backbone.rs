@@ -46,30 +46,38 @@ impl Backbone {
         webhook: Option<webhook::Config>,
         limits: Limits,
     ) -> Backbone {
+        Backbone::on(node_config(), |config| {
+            (config.auth.open, config.tls) = (open, tls);
+            (config.webhook, config.limits) = (webhook, limits);
+        })
+        .await
+    }
+
+    /// An edge on this node that requires tokens, unless `change` says otherwise.
+    pub async fn on(mut node: node::Config, change: impl FnOnce(&mut Config)) -> Backbone {
         let controller = Controller::automatic();
-        let mut node = node_config();
         node.controllers = vec![format!("http://{}", controller.address)];
         let any = ([127, 0, 0, 1], 0).into();
-        let edge = Edge::bind(Config {
+        let mut config = Config {
             node,
             http: any,
             rtmp: any,
-            tls,
+            tls: None,
             webrtc: Some(WebRtc {
                 listen: ([127, 0, 0, 1], 0).into(),
                 required: true,
                 addresses: longspan_edge::WebRtcAddresses::WithInterfaces(Vec::new()),
             }),
             external_ice: Default::default(),
-            auth: auth_config(open),
-            webhook,
+            auth: auth_config(false),
+            webhook: None,
             steering: Default::default(),
             recording: Default::default(),
             transcoding: Default::default(),
-            limits,
-        })
-        .await
-        .unwrap();
+            limits: Limits::default(),
+        };
+        change(&mut config);
+        let edge = Edge::bind(config).await.unwrap();
         let (handle, addresses) = (edge.handle(), edge.addresses());
         let shutdown = CancellationToken::new();
         tokio::spawn(edge.run(shutdown.clone()));
@@ -128,7 +136,6 @@ pub fn auth_config(open: bool) -> auth::Config {
         open,
         jwt_keys: [("school".to_owned(), super::client::SECRET.to_owned())].into(),
         streams_end: true,
-        has_key_file: false,
-        tenant: None,
+        ..auth::Config::default()
     }
 }

@@ -216,8 +216,7 @@ impl Logs {
                 open,
                 jwt_keys: [("school".to_owned(), super::client::SECRET.to_owned())].into(),
                 streams_end: false,
-                has_key_file: false,
-                tenant: None,
+                ..auth::Config::default()
             };
             let edge = TestEdge::start(Config {
                 node,

@@ -8,6 +8,7 @@ mod bad_input;
 mod bundle;
 mod check;
 mod client;
+mod cut_off;
 mod documented;
 mod draining;
 mod encoders;

@@ -21,11 +21,16 @@ pub(super) const ALGORITHMS: [Algorithm; 4] = [
 /// Bounds the work for one token, which anybody can send.
 const MAX_TRIED: usize = 128;
 
+/// The key with which controllers fill an empty key file. It signs nothing.
+const PLACEHOLDER: &str = "_unused";
+
 /// A key for one algorithm.
 pub(super) struct Key {
-    id: String,
+    pub id: String,
     /// The only tenant that it signs for; none: any.
     pub tenant: Option<Tenant>,
+    /// It may call LiveKit's server API.
+    pub server_api: bool,
     algorithm: Algorithm,
     pub key: DecodingKey,
 }
@@ -46,6 +51,9 @@ pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
     if !config.open && config.jwt_keys.is_empty() && !may_get_keys {
         return Err(ConfigError::NobodyEnters);
     }
+    if let Some(len @ ..MIN_SECRET) = config.encryption_key.as_ref().map(Vec::len) {
+        return Err(ConfigError::ShortEncryptionKey(len));
+    }
     let key = |(id, secret): (&String, &String)| match secret.len() {
         len if len < MIN_SECRET => Err(ConfigError::ShortSecret {
             id: id.clone(),
@@ -54,6 +62,7 @@ pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
         _ => Ok(Key {
             id: id.clone(),
             tenant: None,
+            server_api: false,
             algorithm: Algorithm::HS256,
             key: DecodingKey::from_secret(secret.as_bytes()),
         }),
@@ -87,6 +96,7 @@ impl Key {
         Some(Key {
             id: sent.id.clone(),
             tenant,
+            server_api: sent.server_api,
             algorithm,
             key,
         })
@@ -106,6 +116,11 @@ impl StoredKeys {
             superseded: keyring.superseded.iter().cloned().collect(),
             has_key_sets: keyring.has_key_sets,
         }
+    }
+
+    pub fn has_any(&self, configured: &[Key]) -> bool {
+        let is_usable = |key: &Key| key.id != PLACEHOLDER && !self.superseded.contains(&key.id);
+        !self.keys.is_empty() || configured.iter().any(is_usable)
     }
 
     /// The keys to try for a token that names this key ID and tenant. Tenants may use the same ID, so those of the

@@ -11,8 +11,7 @@ fn auth(open: bool) -> Auth {
         open,
         jwt_keys: [("school".to_owned(), SECRET.to_owned())].into(),
         streams_end: false,
-        has_key_file: false,
-        tenant: None,
+        ..Config::default()
     })
     .unwrap()
 }
@@ -164,8 +163,7 @@ fn unsafe_keys_are_refused() {
             .into_iter()
             .collect(),
         streams_end: false,
-        has_key_file: false,
-        tenant: None,
+        ..Config::default()
     };
     assert_eq!(
         Auth::new(&config(false, None)).unwrap_err(),

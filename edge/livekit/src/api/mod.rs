@@ -1,23 +1,33 @@
 //! The server API, `RoomService`. A controller authorizes and audits each call, and performs those about rooms.
+//! While none answers, the edge authorizes the calls about participants and `DeleteRoom`.
 
 mod participants;
 mod twirp;
+
+use std::{sync::Arc, time::Duration};
 
 use livekit_protocol::{
     CreateRoomRequest, DeleteRoomRequest, DeleteRoomResponse, ListParticipantsRequest,
     ListParticipantsResponse, ListRoomsRequest, ListRoomsResponse, RemoveParticipantResponse, Room,
     RoomParticipantIdentity, SendDataResponse, UpdateRoomMetadataRequest,
 };
-use longspan_access::auth::MAX_TOKEN;
+use longspan_access::auth::{Denied, MAX_TOKEN};
 use longspan_proto::{
     control::{RoomServiceReply, RoomServiceRequest},
     livekit::room_sid,
 };
-use longspan_rooms::controller;
+use longspan_rooms::{controller, moderation::Moderation};
 
 use crate::Service;
 
 pub use self::twirp::{Call, TwirpError};
+
+/// Who has authorized a call.
+enum Authorized {
+    ByController(RoomServiceReply),
+    /// With its room and its actor.
+    Here(Arc<longspan_rooms::Room>, String),
+}
 
 fn unsupported(what: &str) -> TwirpError {
     TwirpError::new("unimplemented", format!("Longspan does not support {what}"))
@@ -90,7 +100,16 @@ impl Service {
             }
             "DeleteRoom" => {
                 let DeleteRoomRequest { room } = call.request()?;
-                self.ask_controller(call, about(&room)).await?;
+                if let Authorized::Here(room, actor) =
+                    self.authorize_call(call, about(&room)).await?
+                {
+                    let end = vec![Moderation::End(Duration::ZERO)];
+                    let ended =
+                        (self.streams.rooms).moderate(&room, &actor, end, "LiveKit's DeleteRoom");
+                    ended
+                        .await
+                        .map_err(|why| TwirpError::new("unavailable", why))?;
+                }
                 call.response(&DeleteRoomResponse {})
             }
             "ListParticipants" => {
@@ -158,6 +177,37 @@ impl Service {
         call.response(
             &room.ok_or_else(|| TwirpError::new("not_found", "the room has ended meanwhile"))?,
         )
+    }
+
+    /// For a call about one room that this edge can serve without a controller.
+    async fn authorize_call(
+        &self,
+        call: Call<'_>,
+        request: RoomServiceRequest,
+    ) -> Result<Authorized, TwirpError> {
+        let (node, room) = (&self.streams.node, request.rooms.concat());
+        if !controller::acts_at_once(node) {
+            match self.ask_controller(call, request).await {
+                Err(why) if why.is_unavailable() && controller::may_act(node) => {}
+                reply => return reply.map(Authorized::ByController),
+            }
+        }
+        let room = longspan_proto::ids::Room::new(&room)
+            .map_err(|why| TwirpError::new("invalid_argument", why))?;
+        let (token, ends) = (call.token.unwrap_or_default(), call.method == "DeleteRoom");
+        let denied = match self.streams.rooms.authorize_call(token, &room, ends).await {
+            Ok((room, actor)) => return Ok(Authorized::Here(room, actor)),
+            // A controller may know it.
+            Err(Denied::UnknownKey) => Denied::KeysUnavailable,
+            Err(denied) => denied,
+        };
+        let code = match denied {
+            Denied::Invalid(_) => "unauthenticated",
+            Denied::Forbidden(_) | Denied::Removed | Denied::Banned { .. } => "permission_denied",
+            Denied::Residency { .. } => "failed_precondition",
+            _ => "unavailable",
+        };
+        Err(TwirpError::new(code, denied))
     }
 
     async fn ask_controller(

@@ -1,4 +1,5 @@
 //! The calls of the server API about participants. Each goes to all edges of the room, and fails unless all answer.
+//! Without a controller it goes to those that are in reach.
 
 use std::sync::Arc;
 
@@ -10,14 +11,14 @@ use livekit_protocol::{
 };
 use longspan_access::auth::MAX_IDENTITY;
 use longspan_proto::{
-    control::{HttpRequest, RoomServiceRequest},
+    control::{HttpRequest, Permissions, RoomServiceRequest},
     ids::{NodeId, RoomName},
 };
-use longspan_rooms::{Room, controller};
+use longspan_rooms::{Room, controller, moderation::Moderation, survey::Question};
 use longspan_webrtc::MAX_DATA;
 use serde_json::{Value as Json, json};
 
-use super::{Call, TwirpError, about};
+use super::{Authorized, Call, TwirpError, about};
 use crate::{
     Service, data,
     exchange::{self, Failure},
@@ -26,17 +27,24 @@ use crate::{
     wire::{Record, Reply, Request},
 };
 
-/// A room, for a call that a controller has authorized.
+/// A room, for an authorized call.
 pub(super) struct Visit<'a> {
     service: &'a Service,
     /// `None`: it is not in use.
     room: Option<(Arc<Room>, Vec<NodeId>)>,
     /// For the audit log.
     actor: String,
+    has_controller: bool,
 }
 
 fn unavailable(why: impl ToString) -> TwirpError {
     TwirpError::new("unavailable", why)
+}
+
+fn unconfirmed(edge: impl std::fmt::Display) -> TwirpError {
+    unavailable(format!(
+        "the change is stored, but edge {edge} has not confirmed it"
+    ))
 }
 
 fn other_protocol(identity: &str) -> TwirpError {
@@ -63,16 +71,25 @@ impl Service {
                 format!("an identity has at most {MAX_IDENTITY} bytes"),
             ));
         }
-        let reply = self
-            .ask_controller(
-                call,
-                RoomServiceRequest {
-                    identity: identity.to_owned(),
-                    ..about(room)
-                },
-            )
-            .await?;
+        let request = RoomServiceRequest {
+            identity: identity.to_owned(),
+            ..about(room)
+        };
+        let reply = match self.authorize_call(call, request).await? {
+            Authorized::ByController(reply) => reply,
+            Authorized::Here(room, actor) => {
+                let (reached, _) = self.streams.rooms.survey(&room, &Question::default()).await;
+                let edges = reached.into_iter().map(|(edge, _)| edge).collect();
+                return Ok(Visit {
+                    service: self,
+                    room: Some((room, edges)),
+                    actor,
+                    has_controller: false,
+                });
+            }
+        };
         let mut visit = Visit {
+            has_controller: true,
             service: self,
             room: None,
             actor: match reply.user.is_empty() {
@@ -163,14 +180,7 @@ impl Visit<'_> {
     pub async fn remove(&self, identity: &str) -> Result<(), TwirpError> {
         match self.ask(Request::List(identity.to_owned())).await {
             Ok(found) if !found.contains_key(identity) => Err(absent(identity)),
-            _ => {
-                self.moderate(
-                    identity,
-                    "remove",
-                    json!({"reason": "LiveKit's RemoveParticipant"}),
-                )
-                .await
-            }
+            _ => self.moderate(identity, None).await,
         }
     }
 
@@ -187,9 +197,12 @@ impl Visit<'_> {
             return Err(other_protocol(&identity));
         }
         if let Some(rights) = request.permission.as_ref().map(rights_of) {
-            let body =
-                json!({"audio": rights.audio, "video": rights.video, "messages": rights.messages});
-            self.moderate(&identity, "permissions", body).await?;
+            let permissions = Permissions {
+                audio: Some(rights.audio),
+                video: Some(rights.video),
+                messages: Some(rights.messages),
+            };
+            self.moderate(&identity, Some(permissions)).await?;
         }
         match before.has_other_protocol() {
             true => Ok(ParticipantInfo {
@@ -252,26 +265,54 @@ impl Visit<'_> {
         self.ask(Request::Send(packet)).await.map(drop)
     }
 
-    /// Sends a request to the operator API, as the room's administrator.
+    /// Sets an identity's permissions, or without any removes it, as the room's administrator.
     async fn moderate(
         &self,
         identity: &str,
-        operation: &str,
-        body: Json,
+        permissions: Option<Permissions>,
     ) -> Result<(), TwirpError> {
-        let room = self.room.as_ref().ok_or_else(|| absent(identity))?.0.name();
+        const REMOVAL: &str = "LiveKit's RemoveParticipant";
+        let (room, edges) = self.room.as_ref().ok_or_else(|| absent(identity))?;
+        let (operation, body, moderation, reason) = match permissions {
+            Some(it) => (
+                "permissions",
+                json!({"audio": it.audio, "video": it.video, "messages": it.messages}),
+                Moderation::Permit(identity, it),
+                "",
+            ),
+            None => (
+                "remove",
+                json!({"reason": REMOVAL}),
+                Moderation::Remove(identity, None),
+                REMOVAL,
+            ),
+        };
+        let rooms = &self.service.streams.rooms;
+        let act = async {
+            let applied = rooms
+                .moderate(room, &self.actor, vec![moderation], reason)
+                .await;
+            let mut unreached = applied.map_err(unavailable)?.unreached.into_iter();
+            let missed = unreached.find(|it| edges.iter().any(|edge| edge.as_str() == it.edge));
+            missed.map_or(Ok(()), |it| Err(unconfirmed(it.edge)))
+        };
+        if !self.has_controller {
+            return act.await;
+        }
         let escaped = String::from_iter(identity.bytes().map(|byte| format!("%{byte:02x}")));
         let request = HttpRequest {
             method: "POST".to_owned(),
             uri: format!(
                 "/api/v1/rooms/{}/participants/{escaped}/{operation}",
-                room.room
+                room.name().room
             ),
             body: body.to_string().into(),
             ..HttpRequest::default()
         };
-        let reply =
-            controller::control_room(&self.service.streams.node, room, &self.actor, &request).await;
+        let reply = controller::administer(&rooms.node, room, &self.actor, &request).await;
+        if controller::is_left_to_edge(&rooms.node, &reply) {
+            return act.await;
+        }
         let reply = reply.map_err(unavailable)?;
         let body: Json = serde_json::from_slice(&reply.body).unwrap_or_default();
         match (
@@ -279,10 +320,7 @@ impl Visit<'_> {
             body["unreached"].as_array().and_then(|edges| edges.first()),
         ) {
             (200, None) => Ok(()),
-            (200, Some(edge)) => Err(unavailable(format!(
-                "the change is stored, but edge {} has not confirmed it",
-                edge["edge"]
-            ))),
+            (200, Some(edge)) => Err(unconfirmed(&edge["edge"])),
             (status, _) => {
                 let code = if status >= 500 {
                     "unavailable"

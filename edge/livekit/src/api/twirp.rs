@@ -59,6 +59,10 @@ impl TwirpError {
         }
     }
 
+    pub(super) fn is_unavailable(&self) -> bool {
+        self.code == "unavailable"
+    }
+
     /// The request cannot be read.
     pub fn malformed(why: String) -> TwirpError {
         TwirpError::new("malformed", why)

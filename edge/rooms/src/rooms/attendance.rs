@@ -233,6 +233,7 @@ impl Rooms {
                 Reply::Connections(send(message))
             }
             Request::Loads(loads) => {
+                self.verifier.set_shared_key(&loads.key);
                 self.steering.update(loads);
                 Reply::Done(Default::default())
             }

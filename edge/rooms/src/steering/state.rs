@@ -76,12 +76,24 @@ impl Steering {
         }
     }
 
-    /// Takes a controller's message.
-    pub(crate) fn update(&self, loads: Loads) {
-        self.credentials.lock().set_key(&loads.key);
-        if let Some(key) = cdn_signature::Key::derive(&loads.key) {
+    /// Takes the key from the disk. An edge that can start without a controller waits for loads only just after its start.
+    pub(crate) fn restore(&self, key: &[u8]) {
+        self.set_key(key);
+        if self.node.knowledge().check().is_ok() {
+            self.loads_due();
+        }
+    }
+
+    fn set_key(&self, key: &[u8]) {
+        self.credentials.lock().set_key(key);
+        if let Some(key) = cdn_signature::Key::derive(key) {
             *self.cdn_key.lock() = Some(key);
         }
+    }
+
+    /// Takes a controller's message.
+    pub(crate) fn update(&self, loads: Loads) {
+        self.set_key(&loads.key);
         self.edges.lock().update(self.clock.now(), loads);
         self.loads_due();
         self.updated.notify_waiters();
