@@ -152,7 +152,9 @@ impl Journal {
                 self.leave_all(now_ms, |of| of == id, event.at_ms, "edge_lost");
                 continue;
             }
-            if !event.ends && self.started_ms > 0 && self.edges().next().is_none() {
+            // An edge that was lost later still has its participants here.
+            let is_empty = || self.sessions.values().all(|session| session.present == 0);
+            if !event.ends && self.started_ms > 0 && is_empty() {
                 self.end_before(now_ms, &mut event, rules);
             }
             self.apply_event(now_ms, id, event);
