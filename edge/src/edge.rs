@@ -140,7 +140,8 @@ impl Edge {
         let shared = Arc::new(Shared {
             decks: recorder.decks(),
             captions: Default::default(),
-            replays: Replays::new(streams.node.clone(), recorder),
+            replays: Replays::new(streams.node.clone(), recorder.clone()),
+            recorder,
             swarms: crate::swarms::Swarms::new(streams.node.pools()),
             messages,
             rooms,

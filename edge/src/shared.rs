@@ -16,6 +16,7 @@ pub(crate) struct Shared {
     pub(crate) streams: Arc<Streams>,
     pub(crate) messages: Arc<Messages>,
     pub(crate) replays: longspan_recording::Replays,
+    pub(crate) recorder: Arc<longspan_recording::Recorder>,
     pub(crate) decks: Arc<longspan_recording::decks::Decks>,
     pub(crate) captions: crate::captions::Captions,
     pub(crate) webrtc: Option<Arc<longspan_webrtc::Server>>,

@@ -175,8 +175,8 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "recording",
             vec![
-                "clock", "http", "proto", "relay", "access", "rooms", "jobs", "sandbox", "media",
-                "streams", "messages",
+                "api", "clock", "files", "http", "proto", "relay", "access", "rooms", "jobs",
+                "sandbox", "media", "streams", "messages",
             ],
         ),
         ("api", vec!["proto"]),

@@ -12,6 +12,7 @@ mod membership;
 mod node;
 mod pages;
 mod platform;
+mod recordings;
 mod sessions;
 mod stream_keys;
 mod system {

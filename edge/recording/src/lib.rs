@@ -7,6 +7,7 @@
 //!
 //! The controller assigns the work as jobs, which [`Recorder`] does. Each recorder writes only below its own prefix: a
 //! `chain` of [`pack`]s, which list their own content. Readers merge those indexes, and choose a copy for each segment.
+//! Without a controller, `outage` starts and ends recordings.
 //!
 //! [`decks`] keeps slides in the same stores. [`compose`] makes one MP4 file of a recording's replay.
 //!
@@ -27,6 +28,7 @@ pub mod index;
 pub mod lesson;
 pub mod manifest;
 mod open;
+mod outage;
 pub mod pack;
 pub mod pages;
 mod playlist;
@@ -50,6 +52,7 @@ mod upload;
 pub use self::{
     download::Download,
     open::Content,
+    outage::RecordError,
     recorder::{Config, Recorder},
     replay::{Replay, Replays},
     replay_error::ReplayError,

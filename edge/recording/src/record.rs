@@ -2,10 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_clock::unix_ms;
 use longspan_jobs::Job;
 use longspan_proto::{
     backoff::Backoff,
-    control::{StoredRecording, job::Task},
+    control::{RoomState, job::Task},
     ids::{RoomName, Tenant},
 };
 use tokio::{
@@ -16,7 +17,7 @@ use tokio::{
 use crate::{
     capture::{Capture, End},
     recorder::{INTERVAL, RETRY, Recorder, recording},
-    spool::{Spool, blocking},
+    spool::{ABANDONED, Spool, blocking},
     upload::Uploader,
 };
 
@@ -24,11 +25,13 @@ use crate::{
 const MAX_LENGTH: Duration = Duration::from_secs(24 * 3_600);
 /// A recorder counts as failing for this long after it has lost something.
 const LOSS_REPORTED: Duration = Duration::from_secs(10);
+/// How long a job that resumes waits for a controller at least, whatever the clock says.
+const LAST_CHANCE: Duration = Duration::from_secs(3_600);
 
 impl Recorder {
     pub(crate) async fn record(&self, job: &Job) {
         let (spool, capture) = loop {
-            match self.open(&recording(job)).await {
+            match self.open(job).await {
                 Ok(opened) => break opened,
                 Err(why) => job.set_error(why),
             }
@@ -45,22 +48,35 @@ impl Recorder {
         };
         let captured = Notify::new();
         let (store_error, store_errors) = watch::channel(String::new());
+        // The room is released with the capture, which may be long before the upload.
+        let capturing = capture.as_ref().map(Arc::downgrade).unwrap_or_default();
         let receive = async {
-            if let Some(capture) = &capture {
-                let follower = self.messages.follow(capture.room.clone());
-                tokio::join!(capture.run(follower), self.end(job, capture));
+            if let Some(capture) = capture {
+                tokio::join!(self.capture(job, &capture), self.end(job, &capture));
             }
             captured.notify_one();
         };
         let status = async {
             loop {
+                if capturing.strong_count() == 0 {
+                    job.assigned().await;
+                }
                 let store_error = store_errors.borrow().clone();
-                self.update_status(job, &spool, capture.as_deref(), store_error);
+                self.update_status(job, &spool, capturing.upgrade().as_deref(), store_error);
                 sleep(INTERVAL / 4).await;
             }
         };
-        let work =
-            async { tokio::join!(receive, self.upload(job, &spool, &captured, store_error)) };
+        let upload = async {
+            if self.await_assignment(job).await {
+                self.upload(job, &spool, &captured, store_error).await;
+                // If an edge has ended it, the report stays on disk until the controller knows.
+                self.streams
+                    .stop
+                    .run_until_cancelled(job.wait_for(has_ended))
+                    .await;
+            }
+        };
+        let work = async { tokio::join!(receive, upload) };
         tokio::select! {
             _ = work => {}
             () = status => {}
@@ -74,10 +90,8 @@ impl Recorder {
     }
 
     /// Without a capture if the recording has ended: then only the spool of an earlier run is left.
-    async fn open(
-        &self,
-        recording: &StoredRecording,
-    ) -> Result<(Arc<Spool>, Option<Arc<Capture>>), String> {
+    async fn open(&self, job: &Job) -> Result<(Arc<Spool>, Option<Arc<Capture>>), String> {
+        let recording = recording(job);
         let name = |why: longspan_proto::ids::NameError| why.to_string();
         let id = longspan_proto::ids::NodeId::new(&recording.id).map_err(name)?;
         let spools = self.spools.clone()?;
@@ -88,7 +102,8 @@ impl Recorder {
             live.retain(|_, spool| spool.strong_count() > 0);
             live.insert(recording.id.clone(), Arc::downgrade(&spool));
         }
-        if recording.ended_ms > 0 {
+        self.load_report(job).await;
+        if recording.ended_ms > 0 || job.report().is_some_and(|it| it.ended_ms > 0) {
             return Ok((spool, None));
         }
         let room = RoomName {
@@ -111,11 +126,54 @@ impl Recorder {
         Ok((spool, Some(Arc::new(capture))))
     }
 
+    /// Returns false if the edge stops, or no controller has wanted the spool in time.
+    async fn await_assignment(&self, job: &Job) -> bool {
+        let age = Duration::from_millis(unix_ms().saturating_sub(recording(job).started_ms));
+        let assigned = timeout(
+            (MAX_LENGTH + ABANDONED)
+                .saturating_sub(age)
+                .max(LAST_CHANCE),
+            job.assigned(),
+        );
+        if let Some(Err(_)) = self.streams.stop.run_until_cancelled(assigned).await {
+            tracing::warn!(recording = recording(job).id, "deleting an abandoned spool");
+        }
+        job.is_assigned()
+    }
+
+    /// An unassigned job begins only when users are shown its recording, which may have ended while the edge was down.
+    async fn capture(&self, job: &Job, capture: &Arc<Capture>) {
+        if !job.is_assigned() {
+            let (id, mut state, mut end) = (
+                recording(job).id,
+                capture.room.state(),
+                capture.end.subscribe(),
+            );
+            let is_shown = |state: &Option<Arc<RoomState>>| {
+                let control = state.as_ref().and_then(|state| state.control.as_ref());
+                control.is_some_and(|control| control.recording == id)
+            };
+            tokio::select! {
+                _ = end.wait_for(Option::is_some) => return,
+                _ = state.wait_for(is_shown) => {}
+                () = job.assigned() => {}
+            }
+            if recording(job).ended_ms > 0 {
+                return;
+            }
+        }
+        capture
+            .run(self.messages.follow(capture.room.clone()))
+            .await;
+    }
+
     /// Ends the capture when it is time.
     async fn end(&self, job: &Job, capture: &Capture) {
         let ended = async {
-            job.wait_for(|task| matches!(task, Task::Record(it) if it.ended_ms > 0))
-                .await;
+            tokio::select! {
+                () = job.wait_for(has_ended) => {}
+                ended_ms = self.keep_report(job, &capture.room) => return Some(ended_ms),
+            }
             let recording = recording(job);
             Some(recording.ended_ms).filter(|_| !recording.continues)
         };
@@ -181,4 +239,8 @@ impl Recorder {
         let errors: Vec<_> = errors.into_iter().filter(|it| !it.is_empty()).collect();
         job.set_error(errors.join("; "));
     }
+}
+
+fn has_ended(task: &Task) -> bool {
+    matches!(task, Task::Record(it) if it.ended_ms > 0)
 }

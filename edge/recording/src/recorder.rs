@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     ops::RangeInclusive,
     path::PathBuf,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -80,6 +80,10 @@ pub struct Recorder {
     pub(crate) spools: Result<Arc<Spools>, String>,
     /// The spools that jobs use, by recording.
     pub(crate) live: Mutex<HashMap<String, Weak<Spool>>>,
+    /// The edge has had no working controller for some seconds.
+    pub(crate) is_cut_off: AtomicBool,
+    /// Held while the edge starts or joins a recording by itself.
+    pub(crate) starting: tokio::sync::Mutex<()>,
     reading_whole: Semaphore,
     decks: Arc<Decks>,
     ffmpeg: Ffmpeg,
@@ -139,6 +143,8 @@ impl Recorder {
             cache: Cache::new(config.cache_bytes),
             spools: config.spool.as_ref().map_or_else(off, open),
             live: Mutex::default(),
+            is_cut_off: AtomicBool::new(false),
+            starting: Default::default(),
             reading_whole: Semaphore::new(READ_WHOLE),
             streams,
             messages,
@@ -147,6 +153,7 @@ impl Recorder {
         recorder.report_directory();
         let weak = Arc::downgrade(&recorder);
         (recorder.streams.jobs).serve(move |job| Weak::upgrade(&weak).map(|it| it.start(job)));
+        recorder.resume_jobs();
         recorder
     }
 
@@ -174,6 +181,7 @@ impl Recorder {
         });
         tokio::join!(
             self.watch_spools().boxed(),
+            self.follow_rooms().boxed(),
             directory.boxed(),
             surveys.boxed(),
             self.decks.run().boxed()

@@ -1,5 +1,5 @@
 //! Data on the edge's disk that waits for upload: a folder for each recording, and in it a numbered file for each index
-//! entry, which has that entry as its first line.
+//! entry, which has that entry as its first line. Beside them is the recorder's report.
 
 use std::{
     collections::BTreeMap,
@@ -10,11 +10,12 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
 use longspan_clock::unix_micros;
+use longspan_files::Readers;
 use parking_lot::Mutex;
 use tokio::{task::spawn_blocking, time::Instant};
 
@@ -23,7 +24,8 @@ use crate::index::Entry;
 /// What is left to the disk's other users, in bytes.
 const RESERVE: u64 = 64 << 20;
 /// A spool that no job has used for this long is deleted. The controller waits a day less for a lost recorder.
-const ABANDONED: Duration = Duration::from_secs(8 * 24 * 3_600);
+pub const ABANDONED: Duration = Duration::from_secs(8 * 24 * 3_600);
+const REPORT: &str = "report.json";
 
 /// The spools of all recordings. Its methods block.
 pub struct Spools {
@@ -126,6 +128,35 @@ impl Spools {
             uploads: AtomicU64::new(0),
             folder,
         })
+    }
+
+    /// The recordings' IDs, and when each spool was last written, Unix ms.
+    pub fn list(&self) -> Vec<(String, u64)> {
+        let describe = |folder: fs::DirEntry| {
+            let written = folder
+                .metadata()
+                .ok()?
+                .modified()
+                .ok()?
+                .duration_since(UNIX_EPOCH)
+                .ok()?;
+            Some((
+                folder.file_name().into_string().ok()?,
+                written.as_millis() as u64,
+            ))
+        };
+        let folders = fs::read_dir(&self.root).into_iter().flatten().flatten();
+        folders.filter_map(describe).collect()
+    }
+
+    pub fn report(&self, id: &str) -> Option<Vec<u8>> {
+        fs::read(self.root.join(id).join(REPORT)).ok()
+    }
+
+    pub fn write_report(&self, id: &str, report: &[u8]) -> io::Result<()> {
+        let folder = self.root.join(id);
+        fs::create_dir_all(&folder)?;
+        longspan_files::replace(&folder.join(REPORT), report, Readers::Usual)
     }
 
     pub fn delete(&self, id: &str) -> io::Result<()> {

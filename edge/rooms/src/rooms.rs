@@ -220,6 +220,11 @@ impl Rooms {
         (rooms().map(|room| room.members()).sum(), bps.sum())
     }
 
+    /// The rooms in use.
+    pub fn names(&self) -> Vec<RoomName> {
+        self.open.lock().keys().cloned().collect()
+    }
+
     /// The traffic of each room in use.
     pub fn usage(&self) -> Vec<Usage> {
         self.open

@@ -21,6 +21,7 @@ use longspan_proto::{
     control::Permissions,
     ids::{Generation, Stream},
 };
+use longspan_recording::RecordError;
 use longspan_rooms::{Room, moderation::Moderation, survey::Question};
 use serde::de::DeserializeOwned;
 
@@ -81,6 +82,9 @@ impl Request<'_> {
                 let (time, reason) = self.ending(CLOSED_FOR)?;
                 self.act(vec![Moderation::End(time)], reason).await?
             }
+            ("POST", "recordings", "", "start" | "stop") => {
+                Json(self.record(verb).await?).into_response()
+            }
             _ => return Ok(None),
         };
         Ok(Some(response))
@@ -130,6 +134,18 @@ impl Request<'_> {
             }
         };
         self.act(moderations, reason).await
+    }
+
+    async fn record(&self, verb: &str) -> Result<api::Recording, ApiError> {
+        let (api::RecordingRequest { .. }, recorder) = (self.body()?, &self.shared.recorder);
+        let recording = match verb {
+            "start" => recorder.start_recording(self.room, self.actor).await,
+            _ => recorder.stop_recording(self.room, self.actor).await,
+        };
+        recording.map_err(|error| match error {
+            RecordError::Refused(why) => ApiError::new(StatusCode::CONFLICT, "refused", why),
+            RecordError::Unavailable(why) => unavailable(why),
+        })
     }
 
     fn ending(&self, default: Duration) -> Result<(Duration, Option<String>), ApiError> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use longspan_jobs::Jobs;
-use longspan_proto::control::{answer::Reply, query::Request};
+use longspan_proto::control::{Publication, Witness, answer::Reply, query::Request};
 use longspan_relay::{
     forward::Gate,
     node::{Handle, Verb},
@@ -98,7 +98,7 @@ impl Streams {
             while let Some(query) = queries.recv().await {
                 query.responder.reply(match query.request {
                     Request::Jobs(jobs) => {
-                        let published = |witness: &_| self.publications.history.report(witness);
+                        let published = |witness: &_| self.published(witness);
                         Reply::Jobs(self.jobs.assign(jobs, &self.tasks, published))
                     }
                     request => self.rooms.answer(request),
@@ -113,6 +113,11 @@ impl Streams {
             )
         };
         self.stop.run_until_cancelled(all).await;
+    }
+
+    /// How far the wanted generations have come that were published here.
+    pub fn published(&self, witness: &Witness) -> Vec<Publication> {
+        self.publications.history.report(witness)
     }
 
     /// For an edge that stops: waits at most `limit` until viewers, and publishers that can, have moved to other

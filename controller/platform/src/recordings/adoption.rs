@@ -2,7 +2,6 @@
 //! report can each come first, and again.
 
 use futures_util::{FutureExt, StreamExt, stream};
-use longspan_api::ErasureKind;
 use longspan_clock::unix_ms;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
@@ -142,10 +141,18 @@ impl Recordings {
         let name = &room_of(report).filter(|_| is_valid).ok_or_else(|| {
             Error::Invalid("the recording is too old, or has an invalid name or time".into())
         })?;
-        let (room, is_erased) = (
+        let (room, erased) = (
             &self.activity(name).await?,
-            self.is_erased(name, report.started_ms).await?,
+            self.erased_users(name, report.started_ms).await?,
         );
+        let author = |identity: &str, at_ms| {
+            // A complete erasure has forgotten whom it concerned.
+            let is_erased = erased
+                .iter()
+                .flatten()
+                .any(|it| it.is_empty() || it == identity);
+            author(if is_erased { "(erased)" } else { identity }, edge, at_ms)
+        };
         // A new one does not depend on the database.
         let has_receipt = self.receipts.read().await?.get(id).is_some();
         let found = match has_receipt || report.starter.is_none() {
@@ -156,7 +163,8 @@ impl Recordings {
             let (receipt, audited) = (self.receipts.get(tx, id)?, format!("{id} of {name}"));
             let known = (self.all.get(tx, id)?).or_else(|| found.as_deref().cloned());
             // A tenant that was never created can have recordings that a controller has started.
-            let is_erased = is_erased && known.as_ref().is_none_or(|it| it.progress.deleted_ms > 0);
+            let is_erased =
+                erased.is_none() && known.as_ref().is_none_or(|it| it.progress.deleted_ms > 0);
             let mut recording = match (&known, &report.starter, source) {
                 (Some(known), ..) if known.name() == *name => known.clone(),
                 (None, Some(_), Source::Job) if is_erased || receipt.is_some() => {
@@ -169,7 +177,7 @@ impl Recordings {
                     self.use_policy(tx, name)?;
                     let mut new = started(name, report, room, &*self.stores.scan(tx)?, now_ms);
                     if !starter.is_empty() {
-                        let author = author(starter, edge, report.started_ms);
+                        let author = author(starter, report.started_ms);
                         tx.audit(&author, Recording::KIND, &audited, "started");
                         new.started_by = author.owner;
                     }
@@ -205,7 +213,7 @@ impl Recordings {
                         report.ended_ms < recording.progress.ended_ms;
                 }
                 Source::Stop(actor) if !receipt.is_stopped && !is_erased => {
-                    let author = author(actor, edge, report.ended_ms);
+                    let author = author(actor, report.ended_ms);
                     tx.audit(&author, Recording::KIND, &audited, "stopped");
                     receipt.is_stopped = true;
                 }
@@ -231,23 +239,20 @@ impl Recordings {
         adopted.await
     }
 
-    /// Whether a room or its tenant has been removed since this time. An erasure is listed until a day after the last
-    /// node has applied it.
-    async fn is_erased(&self, name: &RoomName, since_ms: u64) -> Result<bool, Error> {
+    /// Who has been erased from a room since this time; none: the room or its tenant has been. An erasure is kept until a
+    /// day after the last node has applied it.
+    async fn erased_users(
+        &self,
+        name: &RoomName,
+        since_ms: u64,
+    ) -> Result<Option<Vec<String>>, Error> {
         let is_other_tenant = match self.tenants.get(&name.tenant).await {
             Err(Error::NotFound(_)) => true,
             tenant => tenant?.created_ms > since_ms && name.tenant != Tenant::default_tenant(),
         };
-        let erasures = self.erasures.list(Some(&name.tenant), since_ms).await?;
-        let mut erasures = erasures
-            .iter()
-            .filter(|it| it.kind != ErasureKind::Participant);
-        Ok(is_other_tenant
-            || erasures.any(|it| {
-                it.room
-                    .as_deref()
-                    .is_none_or(|room| room == name.room.as_str())
-            }))
+        let erasures = self.erasures.since(name, since_ms).await?;
+        let identities: Option<_> = erasures.into_iter().map(|it| it.identity).collect();
+        Ok(identities.filter(|_| !is_other_tenant))
     }
 }
 

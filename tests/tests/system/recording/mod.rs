@@ -4,6 +4,7 @@ mod cost;
 pub mod faults;
 pub mod lifecycle;
 mod long;
+mod outage;
 mod proxy;
 mod random;
 mod recovery;

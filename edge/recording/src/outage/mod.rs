@@ -1,0 +1,15 @@
+//! Recording without a controller (docs/decisions/recording.md).
+//!
+//! A room action starts a recording, and each edge that records it adds one of its own. The usual record job then runs
+//! unassigned: it fills its spool, and uploads when a controller has taken it over.
+//!
+//! * `actions`: starts and stops. `rooms`: does so automatically, by the rules in `class`.
+//! * `job`: keeps a job's `report` for the controller, on disk too.
+
+mod actions;
+mod class;
+mod job;
+mod report;
+mod rooms;
+
+pub use self::actions::RecordError;

@@ -1,0 +1,117 @@
+//! Recordings that begin, resume and end while the controller is dead.
+
+use longspan_api::Recording;
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::*;
+use crate::system::tenants::{Api, School};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edges_start_resume_and_stop_recordings_and_the_controller_gets_each_once() {
+    let folder = TempDir::new().unwrap();
+    let [long, short] = [(120, 1), (4, 2)].map(|(seconds, seed)| {
+        lesson(
+            folder.path().join(format!("{seed}.flv")),
+            seconds,
+            "64x64",
+            seed,
+        )
+    });
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+    let (edge, api) = (backbone.region("hk"), Api::admin(&backbone));
+    let events = lifecycle::webhook(&backbone).await;
+    run(&backbone, "recording policy --auto on");
+    run(&backbone, "recording policy manual --auto off");
+    let key = api.post("/keys", json!({"tenant": "default"})).await;
+    let school = School { api, key };
+    let teach =
+        |room: &str, file: &Path| publish(file, &format!("{}/live/{room}/teacher", edge.rtmp), 1);
+    let request = async |room: &str, verb: &str| {
+        let api = Api {
+            base: edge.http.clone(),
+            token: school.teacher(room, "anna"),
+        };
+        let reply = api
+            .post(&format!("/rooms/{room}/recordings/{verb}"), json!({}))
+            .await;
+        serde_json::from_value::<Recording>(reply).unwrap()
+    };
+    let shown = async |room: &str| {
+        let read = async || {
+            let info = http::get(&format!("{}/rooms/{room}", edge.http))
+                .await
+                .ok()?
+                .json();
+            info["recording"].as_str().map(str::to_owned)
+        };
+        eventually("users are shown the recording", read).await
+    };
+    let _earlier = teach("earlier", &long);
+    let url = link(&edge.http, "earlier").await;
+    eventually("something is stored", async || {
+        !items(&manifest(&url).await["streams"]).is_empty()
+    })
+    .await;
+
+    run(&backbone, "lab node kill controller-1");
+    let manual = request("manual", "start").await;
+    assert_eq!(request("manual", "start").await.id, shown("manual").await);
+    let teachers = ["automatic", "manual"].map(|room| teach(room, &short));
+    shown("automatic").await;
+    let earlier = request("earlier", "stop").await;
+    assert!(teachers.into_iter().all(|mut it| it.wait().success()));
+    let automatic = request("automatic", "stop").await;
+    assert!(backbone.room("hk", "earlier").await["recording"].is_null());
+    run(&backbone, "lab node kill hk-edge-1");
+    run(&backbone, "lab node restart hk-edge-1");
+    assert_eq!(shown("manual").await, manual.id);
+    assert!(teach("manual", &short).wait().success());
+    let _running = teach("running", &long);
+    let running = shown("running").await;
+
+    run(&backbone, "lab node restart controller-1");
+    eventually("the controller leads", async || {
+        backbone.run(&["recording", "ls"]).0 == 0
+    })
+    .await;
+    let ready =
+        async |room| newest(&backbone, room, "it is ready", |it| it["state"] == "ready").await;
+    for stopped in [&earlier, &automatic] {
+        let stored = ready(&stopped.room).await;
+        assert_eq!(
+            json!([stored["id"], stored["started_ms"], stored["ended_ms"]]),
+            json!([stopped.id, stopped.started_ms, stopped.ended_ms])
+        );
+    }
+    assert_eq!(ready("earlier").await["is_complete"], true);
+    for (room, id, is_complete) in [("running", &running, true), ("manual", &manual.id, false)] {
+        newest(&backbone, room, "it continues", |it| {
+            it["state"] == "recording"
+        })
+        .await;
+        assert_eq!(request(room, "stop").await.id, *id);
+        let stored = ready(room).await;
+        assert_eq!(stored["is_complete"], is_complete, "{stored}");
+    }
+    let url = link(&edge.http, "manual").await;
+    let twice = hashes(&short).map(|once| [once.clone(), once].concat());
+    assert_same(
+        "both sides of the restart",
+        &hashes(format!("{url}streams/teacher/download.mp4")),
+        &twice,
+    );
+    assert_eq!(
+        items(&backbone.api("/api/v1/recordings").await["recordings"]).len(),
+        4
+    );
+    let count = |kind: &str| events.lock().iter().filter(|it| it["type"] == kind).count();
+    eventually("the webhook has all", async || {
+        count("recording.ready") == 4
+    })
+    .await;
+    assert_eq!(
+        (count("recording.started"), count("recording.failed")),
+        (4, 0)
+    );
+}
