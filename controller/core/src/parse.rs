@@ -18,8 +18,8 @@ use longspan_topology::{
 
 use crate::state::{
     Caller, CertificateTimes, Claim, GroupStatus, HeldGroup, HeldRoom, HeldStream, Join,
-    MoveProgress, MoveReport, MoveStage, NodeMessage, NodeStatus, PolicyReport, RetentionLimits,
-    TracedTrack, resource,
+    MAX_STREAMS, MoveProgress, MoveReport, MoveStage, NodeMessage, NodeStatus, PolicyReport,
+    RetentionLimits, TracedTrack, resource,
 };
 
 /// The longest free text of a node (city, URL, version), in bytes.
@@ -36,8 +36,6 @@ const MAX_LIMITS: usize = 64;
 const MAX_ATTACHED: usize = 8;
 /// The longest publisher identity, in bytes (a token's subject).
 const MAX_IDENTITY: usize = 256;
-/// Streams that one node may publish.
-const MAX_STREAMS: usize = 4_096;
 /// Placement groups of one relay: a region has at most 64, and each of its relays is a member of about three.
 /// A longer list ends the session.
 const MAX_GROUPS: usize = 1_024;

@@ -34,6 +34,7 @@ impl State {
             join.session = 0;
             self.end_run(&id);
         }
+        self.release_omitted(&join);
         let disk = self.groups_mut().accept_disk(&join.node, join.disk);
         let (lease, pace) = self.nodes_mut().welcome(conn, &join, disk, fresh);
         self.grace.extend_for(&self.cx, &self.nodes, &join);

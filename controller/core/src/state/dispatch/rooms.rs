@@ -1,10 +1,12 @@
 //! What follows from changes of rooms, streams and claims.
 
+use std::collections::BTreeSet;
+
 use longspan_proto::ids::{Generation, NodeId, RoomName, Stream};
 use longspan_store::{Error, LeaseId, Write};
 
 use crate::state::{
-    Claim, Granted, HeldRoom, HeldStream, Output, RequestId, State, StoreReply,
+    Claim, Granted, HeldRoom, HeldStream, Join, MAX_STREAMS, Output, RequestId, State, StoreReply,
     claims::{Grant, Progress, Unleased},
     resource,
     rooms::{PublishedStream, StreamName, quota::admits_room_at},
@@ -159,6 +161,24 @@ impl State {
             let changed = self.rooms_mut().set_stream(name, stream, published);
             self.delivery_mut().notify_rooms(changed);
             self.delivery_mut().notify_room(name);
+        }
+    }
+
+    /// Ends the stored streams that an edge no longer has when it first joins this leader. An earlier one may have
+    /// accepted their release without the store. The edge proposes any again that is still live.
+    pub(super) fn release_omitted(&mut self, join: &Join) {
+        let id = &join.node.id;
+        let is_first = self.nodes.get(id).is_some_and(|node| node.disk.is_none());
+        let names_all = join.node.tenant_edge.is_none() && join.streams.len() < MAX_STREAMS;
+        if !is_first || !names_all || !self.nodes.has_autonomy(id) {
+            return;
+        }
+        let held = BTreeSet::from_iter(join.streams.iter().map(|held| (&held.room, &held.stream)));
+        for (room, stream) in self.rooms.held_by(id) {
+            if !held.contains(&(&room, &stream)) {
+                self.stream_ended(&room, &stream);
+                self.claims_mut().delete_stream_resource(&room, &stream);
+            }
         }
     }
 

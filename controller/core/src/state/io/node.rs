@@ -13,6 +13,9 @@ use super::super::{
 };
 use longspan_store::LeaseId;
 
+/// Streams that one node may publish.
+pub const MAX_STREAMS: usize = 4_096;
+
 /// A node's first message. It restores what the controller or its store may have lost.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Join {
@@ -98,6 +101,10 @@ pub struct HeldRoom {
 
 /// A node's message after joining.
 #[derive(Debug, Clone, PartialEq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "each is handled at once, and none is kept"
+)]
 pub enum NodeMessage {
     /// Keeps its lease alive.
     Heartbeat,

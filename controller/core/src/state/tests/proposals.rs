@@ -267,3 +267,23 @@ fn nothing_is_granted_when_the_store_has_been_lost_for_the_maximum_age() {
         Err(ClaimError::Unavailable(_))
     ));
 }
+
+#[test]
+fn the_next_leader_deletes_what_was_released_without_the_store() {
+    let (mut world, _) = two_edges();
+    assert_granted(&mut world, HK, "ann", tentative(0));
+    world.input(0, Input::StoreLost("cut".into()));
+    let release = Input::Release {
+        session: world.state().nodes[HK].lease,
+        room: room("class"),
+        stream: stream("teacher"),
+        generation: Generation(tentative(0).generation),
+    };
+    world.input(0, release);
+    let next = world.elect();
+    assert!(stored(&world).is_some());
+    world.join_with(next, upgraded(HK));
+    world.settle();
+    assert_eq!(stored(&world), None);
+    assert_granted(&mut world, HK, "bob", tentative(1));
+}
