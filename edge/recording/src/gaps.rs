@@ -20,7 +20,7 @@ use crate::{
 /// the one that takes over, in ms.
 const JITTER_MS: u64 = 250;
 /// How much longer than its media a claim may last: while its publisher connects and disconnects.
-const CLAIM_MS: u64 = 3_000;
+pub(crate) const CLAIM_MS: u64 = 3_000;
 /// Gaps that are at most this far apart are one.
 const JOINED_MS: u64 = 50;
 /// A recorder that begins within this time still finds the first messages in the caches.

@@ -16,6 +16,7 @@ use super::{
     report::{self, Saved},
 };
 use crate::{
+    gaps::CLAIM_MS,
     recorder::{INTERVAL, Recorder, recording},
     spool::blocking,
 };
@@ -41,7 +42,8 @@ impl Recorder {
                 .flat_map(|seen| &mut seen.publication)
                 .filter(|it| it.end_ms == 0)
             {
-                open.end_ms = unix_ms().min(written_ms + UNKNOWN_MS);
+                // Its last group was only in memory. That is a gap, however quick the restart.
+                open.end_ms = (unix_ms() + CLAIM_MS).min(written_ms + UNKNOWN_MS);
             }
             report.is_partial |= report.ended_ms == 0;
             // Its class may still have to be seen to end.

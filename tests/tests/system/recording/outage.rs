@@ -1,5 +1,7 @@
 //! Recordings that begin, resume and end while the controller is dead.
 
+use std::fs;
+
 use longspan_api::Recording;
 use serde_json::json;
 use tempfile::TempDir;
@@ -57,12 +59,31 @@ async fn edges_start_resume_and_stop_recordings_and_the_controller_gets_each_onc
     run(&backbone, "lab node kill controller-1");
     let manual = request("manual", "start").await;
     assert_eq!(request("manual", "start").await.id, shown("manual").await);
-    let teachers = ["automatic", "manual"].map(|room| teach(room, &short));
-    shown("automatic").await;
+    assert!(teach("manual", &short).wait().success());
+    let mut teacher = teach("automatic", &short);
+    let id = shown("automatic").await;
     let earlier = request("earlier", "stop").await;
-    assert!(teachers.into_iter().all(|mut it| it.wait().success()));
+    assert!(teacher.wait().success());
     let automatic = request("automatic", "stop").await;
     assert!(backbone.room("hk", "earlier").await["recording"].is_null());
+    let spooled = |id: &str, part: &str| {
+        let spool = backbone.data().join("nodes/hk-edge-1/data/spool").join(id);
+        let files = fs::read_dir(spool)
+            .unwrap()
+            .flat_map(|it| fs::read(it?.path()));
+        files
+            .filter(|file| String::from_utf8_lossy(file).contains(part))
+            .count()
+    };
+    let (segment, mark) = (r#""t":"segment""#, r#""bytes":0}"#);
+    eventually("nothing is only in memory", async || {
+        [
+            spooled(&manual.id, segment),
+            spooled(&id, segment),
+            spooled(&id, mark),
+        ] == [2; 3]
+    })
+    .await;
     run(&backbone, "lab node kill hk-edge-1");
     run(&backbone, "lab node restart hk-edge-1");
     assert_eq!(shown("manual").await, manual.id);
@@ -83,8 +104,8 @@ async fn edges_start_resume_and_stop_recordings_and_the_controller_gets_each_onc
             json!([stored["id"], stored["started_ms"], stored["ended_ms"]]),
             json!([stopped.id, stopped.started_ms, stopped.ended_ms])
         );
+        assert_eq!(stored["is_complete"], true, "{stored}");
     }
-    assert_eq!(ready("earlier").await["is_complete"], true);
     for (room, id, is_complete) in [("running", &running, true), ("manual", &manual.id, false)] {
         newest(&backbone, room, "it continues", |it| {
             it["state"] == "recording"
