@@ -40,8 +40,17 @@ impl Journal {
     }
 
     pub(crate) fn erase(&mut self, erasure: &Erasure) {
+        // The end of a late visit may still be on its way.
+        let is_current = self
+            .backlog
+            .status
+            .is_some_and(|status| status.delay_ms == 0);
         self.backlog.edit(|events| {
-            erase_visits(erasure, events.iter_mut().map(|(id, event)| (*id, event)));
+            erase_visits(
+                erasure,
+                is_current,
+                events.iter_mut().map(|(id, event)| (*id, event)),
+            );
         });
         match erasure.identity.is_empty() {
             true => self.remove_events(erasure),
@@ -147,9 +156,11 @@ pub(super) fn is_erased(erasure: &Erasure, event: &RoomEvent) -> bool {
     !event.ends && event.at_ms < erasure.before_ms && erasure.covers_identity(&event.identity)
 }
 
-/// Blanks the erased visits among events that have no numbers yet. A participant who is still there joins at the cut-off.
+/// Blanks the erased visits among events that have no numbers yet. If they are current, a participant without a leave
+/// is still there, and joins at the cut-off.
 pub(super) fn erase_visits<'a>(
     erasure: &Erasure,
+    is_current: bool,
     events: impl Iterator<Item = (SessionId, &'a mut RoomEvent)>,
 ) {
     let mut open = BTreeMap::<SessionId, BTreeMap<Subject, VecDeque<&mut RoomEvent>>>::new();
@@ -169,7 +180,7 @@ pub(super) fn erase_visits<'a>(
     }
     let running = open.into_values().flat_map(BTreeMap::into_values).flatten();
     for join in running.filter(|join| is_erased(erasure, join)) {
-        match erasure.identity.is_empty() {
+        match erasure.identity.is_empty() || !is_current {
             true => *join = RoomEvent::default(),
             false => join.at_ms = erasure.before_ms,
         }

@@ -91,12 +91,11 @@ impl Reporter {
     /// Erases visits. Their events stay as blanks, because the journal may have counted them.
     pub fn erase(&mut self, erasure: &Erasure) {
         let (session, is_closed) = (self.session, self.closed_ms > 0);
-        let mut close = is_closed.then(|| RoomEvent {
-            ends: true,
-            ..RoomEvent::default()
-        });
-        let events = self.queue.iter_mut().chain(close.as_mut());
-        erase_visits(erasure, events.map(|event| (session, event)));
+        erase_visits(
+            erasure,
+            !is_closed,
+            self.queue.iter_mut().map(|event| (session, event)),
+        );
         // The journal erases the reported joins itself, but a new session would repeat them.
         for (of, joins) in &mut self.present {
             let has_left = || {

@@ -142,8 +142,8 @@ fn an_erasure_holds_at_the_edge_and_in_the_backlog() {
             edge.push(event);
         }
         edge.push(event("anna", false, 450));
-        let mut edge = restored(&edge.stored(500));
         if is_at_edge {
+            edge = restored(&edge.stored(500));
             edge.erase(&erasure);
             assert!(!format!("{:?}", edge.stored(0)).contains("anna"));
         }

@@ -30,7 +30,8 @@ async fn two_edges_that_crashed_without_a_log_report_one_class_without_an_erased
         api.get("/rooms/art").await["placement"]["region"] == "sg"
     })
     .await;
-    backbone.run_line("lab node kill controller-1");
+    // The controller of `up` forgets its nodes when it restarts, so an erasure would not wait for them.
+    backbone.run_line("lab node stop controller-1");
 
     let (hk, sg) = (backbone.region("hk"), backbone.region("sg"));
     let mut sockets = Vec::new();
@@ -46,7 +47,7 @@ async fn two_edges_that_crashed_without_a_log_report_one_class_without_an_erased
         })
         .await;
     }
-    for step in ["kill hk-edge-1", "kill sg-edge-1", "restart controller-1"] {
+    for step in ["kill hk-edge-1", "kill sg-edge-1", "continue controller-1"] {
         backbone.run_line(&format!("lab node {step}"));
     }
     eventually("the leader", async || {
