@@ -15,7 +15,6 @@ use longspan_proto::{
     hash::{FNV_OFFSET, fnv1a, mix64},
     ids::NodeId,
 };
-use longspan_topology::neighbours::FULL_MESH;
 
 use crate::state::resource;
 
@@ -35,7 +34,7 @@ pub(crate) struct Index {
     rings: BTreeMap<String, Vec<(u64, usize)>>,
     /// The relays of each region.
     relays: BTreeMap<String, Vec<NodeId>>,
-    /// The regions with relays in each country. Empty in a full mesh, where an edge reaches every relay over its own.
+    /// The regions with relays in each country.
     regions: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -86,9 +85,6 @@ impl Index {
             .rings
             .values_mut()
             .for_each(|ring| ring.sort_unstable());
-        if index.all_relays().len() <= FULL_MESH {
-            index.regions.clear();
-        }
         index
     }
 
@@ -156,7 +152,7 @@ mod tests {
     use crate::state::tests::info;
 
     #[test]
-    fn an_edge_needs_paths_to_its_countrys_relays_unless_the_mesh_is_full() {
+    fn an_edge_needs_paths_to_its_countrys_relays() {
         let relay = |number: usize| {
             Entry::new(Node {
                 id: format!("relay-{number:02}"),
@@ -170,14 +166,12 @@ mod tests {
             country: "CN".into(),
             ..info("bj-edge-1", 1)
         };
-        for (relays, needed) in [(FULL_MESH, 0), (FULL_MESH + 1, 3)] {
-            let whole = Snapshot::new((0..relays).map(relay).collect(), Default::default());
-            assert_eq!(
-                Index::new(whole.into())
-                    .destinations(&edge, &BTreeSet::new())
-                    .len(),
-                needed
-            );
-        }
+        let whole = Snapshot::new((0..5).map(relay).collect(), Default::default());
+        assert_eq!(
+            Index::new(whole.into())
+                .destinations(&edge, &BTreeSet::new())
+                .len(),
+            3
+        );
     }
 }
