@@ -19,6 +19,9 @@ use crate::config::{self, Document};
 /// How long a node has to respond. A person waits for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A leader whose store works confirms the snapshot every minute.
+const OVERDUE_S: u64 = 90;
+
 /// Show what this machine's nodes reach and carry, and how long they can work without a controller; needs no token
 #[derive(Debug, clap::Args)]
 pub struct Options {
@@ -131,7 +134,7 @@ fn render(status: &Status) -> String {
         .map(|relay| format!("{relay} (unreachable)"));
     let summary = fields! {
         "ID" => status.id,
-        "Controller" => if autonomy.has_controller { "connected" } else { "unreachable" },
+        "Controller" => contact(autonomy),
         "Connected to" => status.peers,
         "Registries" => Vec::from_iter(autonomy.reached_registries.iter().cloned().chain(unreached)),
         "Snapshot age" => autonomy.snapshot_age_s.map(duration),
@@ -149,6 +152,18 @@ fn render(status: &Status) -> String {
         "MESSAGE LOG" => room.has_log,
     };
     format!("{summary}\n{rooms}")
+}
+
+fn contact(autonomy: &AutonomyStatus) -> &'static str {
+    let is_overdue = autonomy.snapshot_max_age_s > 0 && autonomy.snapshot_age_s > Some(OVERDUE_S);
+    match (
+        autonomy.has_controller,
+        is_overdue || autonomy.unrecorded_actions > 0,
+    ) {
+        (false, _) => "unreachable",
+        (true, false) => "connected",
+        (true, true) => "connected, but it confirms nothing; if that lasts, check its store",
+    }
 }
 
 fn outlook(autonomy: &AutonomyStatus) -> String {
@@ -193,6 +208,18 @@ mod tests {
         ] {
             let text = shown(json!({"snapshot_age_s": age, "snapshot_max_age_s": max_age, "remaining_s": remaining})).unwrap();
             assert!(text.contains(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_controller_that_confirms_nothing_is_pointed_out() {
+        for age in [OVERDUE_S, OVERDUE_S + 1] {
+            let status =
+                json!({"has_controller": true, "snapshot_age_s": age, "snapshot_max_age_s": 600});
+            assert_eq!(
+                shown(status).unwrap().contains("its store"),
+                age > OVERDUE_S
+            );
         }
     }
 
