@@ -50,13 +50,14 @@ async fn two_edges_that_crashed_without_a_log_report_one_class_without_an_erased
     for step in ["kill hk-edge-1", "kill sg-edge-1", "continue controller-1"] {
         backbone.run_line(&format!("lab node {step}"));
     }
-    eventually("the leader", async || {
-        super::events::status(api, "/webhooks").await == 200
+    // The controller first loses the term that it slept through.
+    let erased = eventually("the erasure is stored", async || {
+        let (status, erased) = api
+            .try_post("/participants/erase", json!({"identity": "erik"}))
+            .await;
+        (status == 200).then_some(erased)
     })
     .await;
-    let erased = api
-        .post("/participants/erase", json!({"identity": "erik"}))
-        .await;
     for edge in [&hk.edge, &sg.edge] {
         backbone.run_line(&format!("lab node restart {edge}"));
     }
