@@ -25,6 +25,10 @@ const IDLE_POLL: Duration = Duration::from_secs(10);
 const EAGER: Duration = Duration::from_secs(5);
 /// An edge that does not answer for this long is lost. Caches keep 10 s, so its replacement misses nothing.
 const LOST_AFTER: Duration = Duration::from_secs(3);
+/// The edges of a room can have started a job themselves if one of them was away for this long.
+const ALONE_AFTER: Duration = Duration::from_secs(5);
+/// Within this time after one edge, the other nodes of its country are back too, and have delivered their actions.
+const RETURNING: Duration = Duration::from_secs(15);
 /// How often a request looks whether new edges have reported.
 const REPORT_CHECK: Duration = Duration::from_millis(50);
 
@@ -46,6 +50,8 @@ struct Queries {
     is_under_way: bool,
     /// Since the last round.
     has_answered: bool,
+    /// When it answered for the first time, or again after it was lost.
+    back_since: Option<Instant>,
     silent_since: Option<Instant>,
 }
 
@@ -87,6 +93,14 @@ impl Board {
             || (edge.is_present() && (queries.has_answered || !is_strict));
         queries.asked.take_if(|_| !is_current);
         is_current
+    }
+
+    /// Whether an edge has just returned with a stream of this age, for which another edge may have started a job.
+    pub fn is_returning(&self, id: &NodeId, age_ms: u64) -> bool {
+        let age = Duration::from_millis(age_ms);
+        let back_since = self.0.lock().queries.get(id).and_then(|it| it.back_since);
+        back_since
+            .is_some_and(|since| since.elapsed() < RETURNING.min(age.saturating_sub(ALONE_AFTER)))
     }
 
     /// Changes what is known, until the edges report again.
@@ -207,6 +221,9 @@ async fn ask(contacts: Arc<Mutex<Contacts>>, backbone: Backbone, id: NodeId, job
         queries.is_under_way = false;
         if let Ok(Reply::Jobs(mut report)) = reply {
             report.jobs.sort_by(|a, b| a.id.cmp(&b.id));
+            if !edge.is_present() {
+                queries.back_since = Some(Instant::now());
+            }
             (edge.report, queries.silent_since) = (Some(report), None);
             queries.has_answered = true;
         }

@@ -254,9 +254,10 @@ impl Recordings {
                 oldest.is_some_and(|claim| {
                     let has_jobs =
                         query::job_processes(state).any(|(edge, _)| *edge == claim.origin);
+                    let age_ms = now_ms.saturating_sub(claim.claimed_ms);
                     !has_jobs
-                        || board
-                            .is_current(&claim.origin, now_ms > claim.claimed_ms + NEW_STREAM_MS)
+                        || (board.is_current(&claim.origin, age_ms > NEW_STREAM_MS)
+                            && !board.is_returning(&claim.origin, age_ms))
                 })
             });
             due

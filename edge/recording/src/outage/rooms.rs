@@ -158,7 +158,7 @@ impl Follower<'_> {
         match self.end_of_class(room, state, &id, is_stopped).await {
             Some(ended_ms) => self.recorder.stop(room.name(), &id, None, ended_ms).await,
             None if is_stopped => Ok(()),
-            None => self.join_if_needed(room.name(), state, &id).await,
+            None => self.join_if_needed(room, state, &id).await,
         }
     }
 
@@ -239,12 +239,14 @@ impl Follower<'_> {
         Ok(())
     }
 
+    /// A publisher's edge that has another directory than the recorders begins a new recording when they are all gone.
     async fn join_if_needed(
         &mut self,
-        name: &RoomName,
+        room: &Room,
         state: &RoomState,
         id: &str,
     ) -> Result<(), RecordError> {
+        let name = room.name();
         let (recorder, own) = (self.recorder, self.recorder.streams.node.id().as_str());
         let start = recorder
             .actions(name)
@@ -258,23 +260,35 @@ impl Follower<'_> {
             return Ok(());
         };
         let rule = self.rule(name).await?;
-        let _turn = recorder.starting.lock().await;
+        let turn = recorder.starting.lock().await;
         let (recorders, mut candidates) =
             (recorder.recorders(name, id), recorder.public_edges(state));
         let is_recorder = |edge: &str| recorders.iter().any(|(action, _)| action.edge == edge);
         let present = candidates.iter().filter(|edge| is_recorder(edge)).count();
         candidates.retain(|edge| !is_recorder(edge));
         let directory = recorder.streams.jobs.abilities().directory;
+        let can_join =
+            !rule.stores.is_empty() || recorders.iter().all(|(_, it)| it.directory == directory);
+        let is_orphaned = present == 0 && state.streams.iter().any(|it| it.origin == own);
         let is_due = (present < COPIES || is_recorder(own))
-            && (!rule.stores.is_empty()
-                || recorders.iter().all(|(_, it)| it.directory == directory))
+            && (can_join || (is_orphaned && recorder.is_cut_off.load(Relaxed)))
             && recorder.own_report(id).is_none()
             && recorder.obstacle(state, &rule).is_none();
         let rank = candidates.iter().position(|edge| edge == own);
-        if self.phase.is_turn(is_due, rank.unwrap_or(0)) {
-            recorder.join(&start).await?;
+        if !self
+            .phase
+            .is_turn(is_due, rank.unwrap_or(0) + usize::from(!can_join))
+        {
+            return Ok(());
+        } else if can_join {
+            return recorder.join(&start).await;
         }
-        Ok(())
+        drop(turn);
+        recorder.stop(name, id, None, unix_ms()).await?;
+        recorder
+            .begin(room, start.starter(), unix_ms())
+            .await
+            .map(drop)
     }
 
     /// An edge that has only received a class from elsewhere cannot tell its end from a partition.
