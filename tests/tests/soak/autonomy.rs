@@ -101,7 +101,7 @@ async fn the_first_frame_arrives_with_a_near_and_a_distant_leader() {
 
 /// The median over new rooms, from the encoder's connection in Shanghai to the first frame in Guangzhou. The viewer comes when
 /// the encoder is accepted.
-async fn time_to_first_frame(max_age: &str, leader_rtt_ms: u32) -> Duration {
+async fn time_to_first_frame(max_age: &str, leader_rtt_ms: u32) {
     let regions = ["cn-shanghai", "cn-guangzhou"];
     let backbone = Backbone::start_with(
         &["--no-sample", "--regions", &regions.join(",")],
@@ -141,5 +141,4 @@ async fn time_to_first_frame(max_age: &str, leader_rtt_ms: u32) -> Duration {
     println!(
         "snapshot_max_age {max_age}, leader at {leader_rtt_ms} ms: median {median} ms ({min} to {max})"
     );
-    times[10]
 }

@@ -39,7 +39,7 @@ use super::{
     context::schedule,
     key::Key,
     resource::{self, PathPolicy, Retention},
-    rooms::{of_tenant, reach::Reach},
+    rooms::of_tenant,
     store::set_entry,
 };
 
@@ -176,10 +176,6 @@ impl PoliciesMut<'_> {
             true => Vec::from_iter(policies.keys().filter(|name| rooms.contains_key(name))),
             false => Vec::from_iter(rooms.keys().filter(|name| policies.contains_key(name))),
         }
-    }
-
-    fn reach(&self) -> Reach<'_> {
-        Reach::new(self.cx, self.nodes, self.rooms, self.groups, self.policies)
     }
 
     /// Deletes policies that were reset, once the reset is in effect, and orphaned or obsolete ones whose rooms are gone.

@@ -1,7 +1,5 @@
 //! Created rooms with a home region. They are placed there without any user, and stay placed while they are created.
 
-use std::collections::VecDeque;
-
 use longspan_proto::{ids::RoomName, time::Time};
 
 use super::{Room, Rooms};
@@ -15,15 +13,6 @@ use crate::state::{
 /// A tenant's new home may concern 50,000 rooms, whose commits must not delay claims.
 // limit: rooms that are being placed at their homes | backbone: none | The others wait, new rooms first
 const MAX_PLACING: usize = 16;
-
-#[derive(Default)]
-pub(super) struct Homes {
-    /// Rooms that may have to be placed. Each sweep replaces it.
-    waiting: VecDeque<RoomName>,
-    /// Those whose commits are under way.
-    placing: Vec<RoomName>,
-    due: Option<Time>,
-}
 
 impl Room {
     /// Whether only its home keeps it: it was never used under this leader, or not within the last hour.

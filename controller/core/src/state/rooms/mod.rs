@@ -9,7 +9,7 @@ pub(super) mod reach;
 mod streams;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, btree_map},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque, btree_map},
     ops::Deref,
     time::Duration,
 };
@@ -22,7 +22,7 @@ use longspan_proto::{
 };
 use longspan_store::{Error, LeaseId};
 
-use self::{homes::Homes, moves::Moves, reach::Reach};
+use self::moves::Moves;
 use super::{
     HeldRoom, MoveStage, RequestError, RoomsMut,
     calls::Initiator,
@@ -52,6 +52,15 @@ pub(crate) struct Rooms {
     homes: Homes,
     /// The rooms that only their homes keep. They are not open, and not in `tally`.
     dormant: usize,
+}
+
+#[derive(Default)]
+struct Homes {
+    /// Rooms that may have to be placed. Each sweep replaces it.
+    waiting: VecDeque<RoomName>,
+    /// Those whose commits are under way.
+    placing: Vec<RoomName>,
+    due: Option<Time>,
 }
 
 #[derive(Debug, Default)]
@@ -294,7 +303,7 @@ impl RoomsMut<'_> {
     /// A border may close just before a deletion. So a room's group is first withdrawn from the snapshots, and the room is
     /// deleted at the next sweep, if its relays are still heard.
     fn retire_idle(&mut self) -> (Vec<RoomName>, Vec<RoomName>) {
-        let reach = Reach::new(self.cx, self.nodes, self.rooms, self.groups, self.policies);
+        let reach = self.reach();
         let (now, has_autonomy) = (self.cx.now.time, reach.has_autonomy);
         let doubts = Vec::from_iter(self.rooms.keys().map(|name| reach.may_be_used(name)));
         let (mut due, mut changed) = (Vec::new(), Vec::new());

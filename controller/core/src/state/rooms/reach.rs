@@ -9,7 +9,8 @@ use longspan_proto::{
 
 use super::{Room, Rooms};
 use crate::state::{
-    context::Context, groups::Groups, key::GroupId, nodes::Nodes, policies::Policies,
+    PoliciesMut, RoomsMut, context::Context, groups::Groups, key::GroupId, nodes::Nodes,
+    policies::Policies,
 };
 
 /// What is cut off, or only just back.
@@ -28,6 +29,18 @@ pub(crate) struct Reach<'a> {
     classes: BTreeSet<&'a str>,
     /// The groups of which at least half the members have no session.
     silent: BTreeSet<GroupId>,
+}
+
+impl RoomsMut<'_> {
+    pub fn reach(&self) -> Reach<'_> {
+        Reach::new(self.cx, self.nodes, self.rooms, self.groups, self.policies)
+    }
+}
+
+impl PoliciesMut<'_> {
+    pub fn reach(&self) -> Reach<'_> {
+        Reach::new(self.cx, self.nodes, self.rooms, self.groups, self.policies)
+    }
 }
 
 impl<'a> Reach<'a> {
