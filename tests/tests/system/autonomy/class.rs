@@ -2,7 +2,7 @@
 
 use std::{any::Any, ops::Range, time::UNIX_EPOCH};
 
-use longspan_tests::{eventually, token::sign_with};
+use longspan_tests::{eventually, http, token::sign_with};
 use serde_json::{Value, json};
 
 use super::country::Country;
@@ -116,6 +116,15 @@ impl Class {
             running.connect().await;
         }
         running.held.inner_ms.start = now_ms();
+        let (url, token) = (
+            format!("{}/rooms/{}", self.student_at.http, self.room),
+            self.token("anna"),
+        );
+        eventually("Anna is told of the recording", async || {
+            let room = http::get_as(&url, Some(&token)).await;
+            room.is_ok_and(|room| room.json()["recording"].is_string())
+        })
+        .await;
         running
     }
 
