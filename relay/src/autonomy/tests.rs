@@ -349,6 +349,7 @@ fn a_publisher_waits_for_a_near_leader_but_not_for_long() {
 #[test]
 fn a_distant_leader_overrules_a_publisher_that_has_started() {
     let mut country = Country::with_leader(101);
+    let _teacher = country.watch(A, "t/math");
     let generation = country.publish(A, "teacher");
     let student = country.watch(B, "t/math");
     assert_eq!(live(&student), Some(generation));
