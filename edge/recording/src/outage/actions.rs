@@ -253,15 +253,6 @@ impl Recorder {
         let (node, jobs) = (&self.streams.node, &self.streams.jobs);
         let abilities = jobs.abilities();
         let all = jobs.reports(|it| Some((it.tenant == state.tenant, it.ended_ms == 0)));
-        let has_slot = |limit, only_running: bool| {
-            let counted = || {
-                all.iter()
-                    .filter(move |(_, is_running)| *is_running || !only_running)
-            };
-            share::admits(limit, counted().count(), true, || {
-                counted().filter(|(is_own, _)| *is_own).count()
-            })
-        };
         let is_tenants = node
             .directory()
             .borrow()
@@ -279,7 +270,7 @@ impl Recorder {
                 "its recording.directory cannot be used",
             ),
             (
-                !has_slot(MAX_RUNNING, true) || !has_slot(MAX_WAITING, false),
+                !has_slot(&all),
                 "the tenant has its share of its recordings",
             ),
         ];
@@ -394,6 +385,37 @@ impl Recorder {
             recorders: recorders.collect(),
             problems: vec!["it can be played when a controller answers again".into()],
             export: None,
+        }
+    }
+}
+
+/// Whether a tenant gets another recording. `all` says of each whether it is that tenant's, and whether it is in progress.
+fn has_slot(all: &[(bool, bool)]) -> bool {
+    let admits = |limit, only_running: bool| {
+        let counted = all
+            .iter()
+            .filter(|(_, is_running)| *is_running || !only_running);
+        share::admits(limit, counted.clone().count(), true, || {
+            counted.filter(|(is_own, _)| *is_own).count()
+        })
+    };
+    admits(MAX_RUNNING, true) && admits(MAX_WAITING, false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // greedy: recordings in progress without a controller
+    // greedy: recordings that wait for a controller
+    #[test]
+    fn a_tenant_leaves_recordings_to_others() {
+        for (limit, is_running) in [(MAX_RUNNING, true), (MAX_WAITING, false)] {
+            let share = limit * 4 / 5;
+            assert!(has_slot(&vec![(true, is_running); share - 1]));
+            assert!(!has_slot(&vec![(true, is_running); share]));
+            assert!(has_slot(&vec![(false, is_running); share]));
+            assert!(!has_slot(&vec![(false, is_running); limit]));
         }
     }
 }
