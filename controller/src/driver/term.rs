@@ -160,6 +160,7 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         () = term.run(shutdown) => {}
         never = compact(&*store, history) => match never {},
     }
+    term.leader.set_campaigning(false);
     services.shutdown().await;
     term.driver.services.send_replace(None);
     term.driver.watched.send_replace(None);
@@ -350,6 +351,7 @@ impl Term<'_> {
         }
         let lost = self.driver.store_lost.clone();
         lost.send_replace(Some(why.clone()));
+        self.leader.set_campaigning(true);
         self.input(Input::StoreLost(why));
         let (store, candidate) = (self.driver.store.clone(), self.driver.candidate.clone());
         let (ttl, election) = (self.driver.limits.election_ttl, self.election);

@@ -18,7 +18,9 @@ use longspan_tests::{TIMEOUT, within};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::{Candidate, Driver, Handle, Leadership, Message, Session, election, pushes};
+use super::{
+    Candidate, Driver, Handle, Leadership, Message, Session, election, pushes, renewals::Renewals,
+};
 use crate::tests::test_etcd;
 use longspan_core::{
     limits::Limits,
@@ -38,6 +40,8 @@ struct SlowStore {
     grants: AtomicU32,
     /// Each read, except of the election, blocks until there were this many renewals.
     renewals_per_read: u32,
+    /// Reads wait while it is locked.
+    disk: tokio::sync::Mutex<()>,
     /// Writes of nodes' resources fail, and their times are sent to `refused`.
     full: AtomicBool,
     refused: mpsc::UnboundedSender<Instant>,
@@ -53,6 +57,7 @@ impl SlowStore {
             renewals: watch::Sender::new(0),
             grants: AtomicU32::new(0),
             renewals_per_read,
+            disk: Default::default(),
             full: AtomicBool::new(false),
             refused,
             _data: data,
@@ -90,6 +95,7 @@ impl Store for SlowStore {
             if prefix != Key::Election.to_string() {
                 self.compute(self.renewals_per_read);
             }
+            drop(self.disk.lock().await);
             self.inner.read(prefix, at).await
         }
         .boxed()
@@ -175,6 +181,18 @@ async fn election_is_renewed_while_a_large_store_is_read() {
         "it keeps its first term"
     );
     shutdown.cancel();
+}
+
+#[tokio::test]
+async fn election_is_renewed_while_a_read_waits_for_the_disk() {
+    let (store, _refused) = SlowStore::new(0).await;
+    store.grant(SESSION, TTL).await.unwrap();
+    let stall = store.disk.lock().await;
+    let mut renewals = Renewals::begin(store.clone(), SESSION, TTL / 3);
+    store.renewed(3).await;
+    assert!(renewals.next().now_or_never().is_none());
+    drop(stall);
+    assert_eq!(renewals.next().await.1, Ok(()));
 }
 
 /// Rooms in the store when a controller is elected.

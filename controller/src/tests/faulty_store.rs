@@ -18,6 +18,8 @@ pub enum Fault {
     KilledAfter,
     /// Another controller is elected, and the leader does not notice.
     Deposed,
+    /// Its election has ended, and no other controller takes over.
+    LeaseExpired,
 }
 
 pub struct FaultyStore {
@@ -92,6 +94,12 @@ impl FaultyStore {
                     return Err(conflict);
                 }
             },
+            Fault::LeaseExpired => {
+                if let Some(election) = self.inner.read(ELECTION, None).await?.entries.first() {
+                    self.inner.revoke(election.lease.unwrap()).await?;
+                }
+                self.inner.commit(txn).await
+            }
             Fault::Deposed => {
                 let successor = r#"{"v":1,"id":"controller-2","url":"http://127.0.0.1:1"}"#;
                 let writes = vec![Write::put(ELECTION.into(), successor.into())];
@@ -104,7 +112,7 @@ impl FaultyStore {
                 self.inner.commit(txn).await
             }
         };
-        *is_dead = fault != Fault::Deposed;
+        *is_dead = matches!(fault, Fault::KilledBefore | Fault::KilledAfter);
         self.at_fault.send_replace(Some(before));
         result
     }

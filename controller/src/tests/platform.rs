@@ -16,7 +16,11 @@ use longspan_store::{Author, BULK, Store, Txn, Write, embedded::Embedded};
 use longspan_tests::{eventually, within};
 use serde_json::json;
 
-use super::{Running, enrolment::DAY};
+use super::{
+    Running,
+    enrolment::DAY,
+    faulty_store::{Fault, FaultyStore},
+};
 use crate::EnrolmentConfig;
 
 pub(super) const SECRET: &str = "the-admin-token-of-all-controllers";
@@ -129,6 +133,19 @@ async fn a_removed_tenants_key_stays_revoked_if_a_key_file_has_its_id() {
         .post("/api/v1/tenants/north/remove", json!({"force": true}))
         .await;
     assert_eq!(running.get("/api/v1/keys").await[0]["kind"], "revoked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_outlasts_the_lease_of_a_leader_that_is_elected_again() {
+    let is_step = |txn: &Txn| txn.writes.iter().any(|it| it.key().contains("/north"));
+    let store = FaultyStore::new(&[], is_step).await;
+    let running = Running::on(Some(store.clone()), |_| {}).await;
+    *store.plan.lock() = Some((Fault::LeaseExpired, 0));
+    let (status, reply) = running
+        .post("/api/v1/tenants", json!({"tenant": "north"}))
+        .await;
+    assert_eq!(status, 200, "{reply}");
+    assert!(store.at_fault.borrow().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     time::Duration,
 };
@@ -12,7 +12,10 @@ use futures_util::future::{join_all, join3};
 use longspan_api::{Event, LimitUsage};
 use longspan_proto::ids::{RoomName, Tenant};
 use parking_lot::Mutex;
-use tokio::{sync::Notify, time::sleep};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
 
 use crate::{
     Author, Collection, Compare, Error, ROOT, Resource, Revision, Store, Transaction, Write,
@@ -30,6 +33,10 @@ pub const ELECTION: &str = "/longspan/v1/election";
 /// grow linearly, to 1.2 s in all at most.
 const ATTEMPTS: u32 = 16;
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// How long a transaction waits for a leader whose lease has expired to be elected again, and how often it looks.
+const REELECTION: Duration = Duration::from_secs(5);
+const REELECTION_CHECK: Duration = Duration::from_millis(100);
 /// How often expired resources are deleted.
 const SWEEP: Duration = Duration::from_secs(60);
 
@@ -43,6 +50,7 @@ pub struct Leader(Arc<Inner>);
 struct Inner {
     store: Arc<dyn Store>,
     election: AtomicU64,
+    is_campaigning: AtomicBool,
     last_audit: AtomicU64,
     /// The key of the newest audit record that it has committed. Without it the store has been restored from a backup,
     /// which revisions do not show once they have overtaken the earlier ones.
@@ -59,6 +67,7 @@ impl Leader {
         Leader(Arc::new(Inner {
             store,
             election: AtomicU64::new(0),
+            is_campaigning: AtomicBool::new(false),
             last_audit: AtomicU64::new(0),
             witness: Mutex::default(),
             restored: Notify::new(),
@@ -72,6 +81,12 @@ impl Leader {
     pub fn elected(&self, election: Revision, last_audit: u64) {
         self.0.last_audit.fetch_max(last_audit, SeqCst);
         self.0.election.store(election, SeqCst);
+        self.set_campaigning(false);
+    }
+
+    /// Says whether it tries to be elected again. Meanwhile an election with another revision may be its own.
+    pub fn set_campaigning(&self, is_campaigning: bool) {
+        self.0.is_campaigning.store(is_campaigning, SeqCst);
     }
 
     /// Has the cache read again: the store may have been restored from a backup.
@@ -161,12 +176,29 @@ impl Leader {
                 (Err(_), Some(feed)) if feed.reaches(0).await => continue,
                 (planned, _) => planned?,
             };
+            let election = self.0.election.load(SeqCst);
             match self.commit(tx).await {
+                Err(Error::Deposed) if self.is_reelected(election).await => {}
                 Err(Error::Conflict) => sleep((PAUSE * attempt).mul_f64(rand::random())).await,
                 committed => return Ok((value, committed?)),
             }
         }
         Err(Error::Conflict.into())
+    }
+
+    /// Waits for the election after this one. A stall of a few seconds ends a lease, even if no other controller takes over.
+    async fn is_reelected(&self, lost: Revision) -> bool {
+        let has_won = || self.0.election.load(SeqCst) != lost;
+        let decided = async {
+            while !has_won()
+                && (matches!(self.store().get(ELECTION).await, Ok(None))
+                    || self.0.is_campaigning.load(SeqCst))
+            {
+                sleep(REELECTION_CHECK).await;
+            }
+        };
+        let _ = timeout(REELECTION, decided).await;
+        has_won()
     }
 
     /// Commits a transaction once, and returns its revision when the cache has it; 0 if it has nothing to write.
