@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use livekit_protocol::TrackSource;
+use livekit_protocol::{TrackSource, participant_info::Kind};
 use longspan_access::auth::{Denied, MAX_TOKEN};
 use longspan_proto::ids::{NodeId, Room};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,8 @@ use crate::{Refusal, participant::Profile};
 #[serde(rename_all = "camelCase")]
 struct Claims {
     metadata: Option<String>,
-    attributes: Option<HashMap<String, String>>,
+    attributes: Option<HashMap<String, Option<String>>>,
+    kind: Option<serde_json::Value>,
     video: Option<Grants>,
     room_config: Option<RoomConfig>,
 }
@@ -71,9 +72,17 @@ pub(crate) fn read(token: &str) -> Result<(Room, Profile), Refusal> {
             .unwrap_or_default()
             .into()
     };
+    let attributes = claims.attributes.into_iter().flatten();
+    // `Ingress` stands for the users of other protocols.
+    let kind = (claims.kind.as_ref())
+        .and_then(|name| Kind::from_str_name(&name.as_str()?.to_uppercase()))
+        .filter(|kind| *kind != Kind::Ingress);
     let profile = Profile {
+        kind: kind.unwrap_or_default().into(),
         metadata: claims.metadata.unwrap_or_default(),
-        attributes: claims.attributes.unwrap_or_default(),
+        attributes: attributes
+            .filter_map(|(key, value)| Some((key, value?)))
+            .collect(),
         can_subscribe: video.can_subscribe != Some(false),
         can_update_metadata: video.can_update_own_metadata == Some(true),
         sources: video
@@ -88,4 +97,42 @@ pub(crate) fn read(token: &str) -> Result<(Room, Profile), Refusal> {
         Room::new(&room).map_err(|why| Refusal::Invalid(why.to_string()))?,
         profile,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use jsonwebtoken::{EncodingKey, Header};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn profile(mut claims: Value) -> Profile {
+        claims["video"] = json!({"room": "math"});
+        let token = jsonwebtoken::encode(
+            &Header::default(),
+            &claims,
+            &EncodingKey::from_secret(&[7; 32]),
+        );
+        read(&token.unwrap()).unwrap().1
+    }
+
+    #[test]
+    fn a_null_attribute_is_absent() {
+        let profile = profile(json!({"attributes": {"role": null, "seat": "1"}}));
+        assert_eq!(profile.attributes, [("seat".into(), "1".into())].into());
+    }
+
+    #[test]
+    fn the_kind_is_the_tokens_if_a_session_can_have_it() {
+        assert_eq!(
+            profile(json!({"kind": "agent"})).kind,
+            i32::from(Kind::Agent)
+        );
+        for other in [json!("ingress"), json!("robot"), json!(4), Value::Null] {
+            assert_eq!(
+                profile(json!({"kind": other})).kind,
+                i32::from(Kind::Standard)
+            );
+        }
+    }
 }

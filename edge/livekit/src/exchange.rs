@@ -39,6 +39,9 @@ pub(crate) const SILENCE: Duration = Duration::from_secs(3);
 /// The participants of an edge leave when it has been unreachable for this long.
 const LOST: Duration = Duration::from_secs(8);
 
+/// A request reaches any edge within this time.
+const ONE_WAY: Duration = Duration::from_millis(300);
+
 /// The pauses between two calls.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -54,7 +57,7 @@ pub(crate) async fn call(
     node: &Handle,
     room: &RoomName,
     edge: &NodeId,
-    request: Request,
+    mut request: Request,
 ) -> Result<Call, Failure> {
     let open = Open {
         verb: Verb::Meeting,
@@ -65,7 +68,13 @@ pub(crate) async fn call(
         ticket: Default::default(),
         group: 0,
     };
+    let began = Instant::now();
     let mut call = timeout(SILENCE, node.call(edge, open)).await??;
+    if let Request::Follow(follow) = &mut request {
+        // The callee counts back from the request's arrival.
+        let round_trip = began.elapsed();
+        follow.within_ms += (round_trip + round_trip.min(ONE_WAY)).as_millis() as u64;
+    }
     call.send(
         Opening {
             request: Some(request),

@@ -27,6 +27,8 @@ const SOURCES: [(TrackSource, Kind); 4] = [
 #[serde(default)]
 pub(crate) struct Profile {
     pub name: String,
+    /// A `ParticipantInfo.Kind`.
+    pub kind: i32,
     pub metadata: String,
     pub attributes: HashMap<String, String>,
     pub can_subscribe: bool,
@@ -100,13 +102,14 @@ impl Profile {
         let allowed: Vec<i32> = allowed.map(|(source, _)| (*source).into()).collect();
         ParticipantInfo {
             name: self.name.clone(),
+            kind: self.kind,
             metadata: self.metadata.clone(),
             attributes: self.attributes.clone(),
             permission: Some(ParticipantPermission {
                 can_subscribe: self.can_subscribe,
                 can_publish: !allowed.is_empty(),
                 can_publish_data: rights.messages,
-                can_publish_sources: if allowed.len() == SOURCES.len() {
+                can_publish_sources: if self.sources.is_empty() && allowed.len() == SOURCES.len() {
                     Vec::new()
                 } else {
                     allowed
@@ -164,7 +167,12 @@ mod tests {
 
     #[test]
     fn a_permission_survives_its_division_into_rights_and_profile() {
-        for sources in [vec![], vec![TrackSource::Microphone.into()], vec![1, 3]] {
+        for sources in [
+            vec![],
+            vec![TrackSource::Microphone.into()],
+            vec![1, 3],
+            vec![1, 2, 3, 4],
+        ] {
             let permission = ParticipantPermission {
                 can_publish: true,
                 can_publish_sources: sources,

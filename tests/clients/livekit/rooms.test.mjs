@@ -69,6 +69,14 @@ test("rooms", async (t) => {
     await world.becomes("ben.streams", [await world.python('anna.send_file(5_000_000, ["ben"])')]);
   });
 
+  await t.test("the first participant at an edge gets the packet that greets it", async (t) => {
+    await world.join(t, "li", shanghai, world.token("greeting", "li", {}, { kind: "agent", attributes: { role: null } }));
+    await world.python('li.room.on("participant_connected", lambda it: li.start(li.me.publish_data("hello", topic="hi", destination_identities=[it.identity]))) and None');
+    await world.join(t, "anna", sg, world.token("greeting", "anna"));
+    await world.becomes("[it[1:] for it in anna.data]", [["hi", "hello"]]);
+    await world.becomes("[rtc.ParticipantKind.Name(it.kind) for it in anna.room.remote_participants.values()]", ["PARTICIPANT_KIND_AGENT"]);
+  });
+
   await t.test("livekit-api moderates a room, and its receiver accepts the webhooks", async (t) => {
     const requests = [];
     const receiver = createServer(async (request, response) => response.end(String(requests.push([await text(request), request.headers.authorization]))));
