@@ -194,7 +194,7 @@ impl From<Refused> for ApiError {
             Refused::Denied(denied) => return denied.into(),
             Refused::GoingAway(away) => return away.into(),
             Refused::TooManyRooms(error) => return error.into(),
-            Refused::Held(_) => StatusCode::CONFLICT,
+            Refused::Held(_) | Refused::Replaced => StatusCode::CONFLICT,
             Refused::Refused(_) | Refused::Reserved(_) => StatusCode::FORBIDDEN,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };

@@ -68,8 +68,16 @@ pub(super) async fn publish(
         ApiError::new(StatusCode::BAD_REQUEST, "invalid_query", error.to_string())
     })?;
     let user = permit.access.clone();
+    let agent = headers
+        .get(header::USER_AGENT)
+        .and_then(|it| it.to_str().ok());
     let opened = server(&shared)?
-        .publish(permit, body, source.unwrap_or_default())
+        .publish(
+            permit,
+            body,
+            source.unwrap_or_default(),
+            agent.unwrap_or_default(),
+        )
         .await?;
     Ok(created(
         &shared,

@@ -6,7 +6,11 @@ use longspan_rooms::{Permit, Protocol};
 use longspan_streams::publish::{End, Options, Publisher, Refused};
 use longspan_tests::{eventually, within};
 
-use super::backbone::Backbone;
+use super::{
+    backbone::Backbone,
+    client::{post, token},
+    webrtc::OFFER,
+};
 
 async fn connect(edge: &Backbone, host: u8) -> Result<Publisher, Refused> {
     let room = RoomName {
@@ -15,9 +19,9 @@ async fn connect(edge: &Backbone, host: u8) -> Result<Publisher, Refused> {
     };
     let stream = "teacher".parse().unwrap();
     let mut permit = Permit::internal(Protocol::http("rtmp"), Verb::Publish, room, stream, "anna");
-    permit.address = Some([192, 0, 2, host].into());
+    permit.address = Some([127, 0, 0, host].into());
     let options = Options {
-        queues: true,
+        reconnects: true,
         ..Options::default()
     };
     edge.edge.streams().publish(permit, options).await
@@ -57,4 +61,29 @@ async fn an_encoder_at_another_address_takes_over() {
     let edge = Backbone::open().await;
     let _winner = duel(&edge).await;
     connect(&edge, 2).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn over_whip_obs_is_refused_and_a_page_is_not() {
+    let edge = Backbone::with(false, Default::default()).await;
+    let mut winner = duel(&edge).await;
+    let path = format!(
+        "/whip/math/teacher?token={}",
+        token("anna", serde_json::json!({}))
+    );
+    for (system, status) in [
+        ("OBS-Studio/31.0.0; Linux; en-US", 409),
+        ("X11; Linux", 201),
+    ] {
+        let headers = format!("application/sdp\r\nUser-Agent: Mozilla/5.0 ({system})");
+        let offer = OFFER.replace("recvonly", "sendonly");
+        let publishing = eventually("the answer", async || {
+            winner.received(1);
+            false
+        });
+        tokio::select! {
+            answer = post(&edge, &path, &headers, &offer) => assert_eq!(answer.status, status, "{system}"),
+            () = publishing => unreachable!(),
+        }
+    }
 }

@@ -52,6 +52,8 @@ pub struct Publishing {
     pub is_video_muted: bool,
     /// The simulcast layers that the client is about to stop, by `a=rid`.
     pub paused_layers: Vec<&'static str>,
+    /// The client reconnects even after it was replaced.
+    pub reconnects: bool,
 }
 
 impl Publishing {

@@ -31,6 +31,9 @@ pub const WHIP: Protocol = Protocol {
 /// Covers the time until the next session's first key frame reaches viewers. A page that moves ends its old session itself.
 const OVERLAP: Duration = Duration::from_secs(5);
 
+/// In the `User-Agent` of OBS. Other clients may replace their own live sessions, as pages do when they move.
+const OBS: &str = "OBS-Studio/";
+
 impl Server {
     /// Accepts a publisher's offer. If the stream is live, the session takes it over with its first frame.
     pub async fn publish(
@@ -38,12 +41,16 @@ impl Server {
         permit: Permit,
         offer: String,
         source: VideoSource,
+        user_agent: &str,
     ) -> Result<Opened, OpenError> {
         // An invalid offer must not claim the stream, so it is checked before the claim.
         let (opened, connection, lines) = self
             .open(&permit.access.room.tenant, offer, Direction::In)
             .await?;
-        let publishing = Publishing::of(source);
+        let publishing = Publishing {
+            reconnects: user_agent.contains(OBS),
+            ..Publishing::of(source)
+        };
         let started =
             self.start_publishing(permit, &publishing, &connection, 0, Lines::first(&lines));
         if let Err(error) = started.await {
@@ -65,6 +72,7 @@ impl Server {
         let options = Options {
             simulcast: true,
             queues: false,
+            reconnects: publishing.reconnects,
             source: publishing.source,
             overlap: OVERLAP,
         };

@@ -38,6 +38,7 @@ impl Connection {
         let options = Options {
             source: source.unwrap_or_default(),
             queues: true,
+            reconnects: true,
             ..Options::default()
         };
         let secret = key.or_else(|| target.token());

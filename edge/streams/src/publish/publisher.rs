@@ -25,9 +25,10 @@ use crate::{metrics::dropped, streams::Streams};
 pub struct Options {
     /// Its video tracks after the first are simulcast layers.
     pub simulcast: bool,
-    /// It is an encoder: it sends its queue after a stall, takes no requests for key frames, and reconnects even after
-    /// it was replaced.
+    /// It sends its queue after a stall, and takes no requests for key frames.
     pub queues: bool,
+    /// It is an encoder that reconnects even after it was replaced.
+    pub reconnects: bool,
     /// What its video shows.
     pub source: VideoSource,
     /// How long it continues after a publisher at another edge has taken over. Viewers see this one until the other
@@ -76,7 +77,9 @@ impl Streams {
         self.admit_unless_saturated(&permit)?;
         let room = self.rooms.get(&permit.access.room)?;
         let identity = permit.access.identity.clone();
-        let encoder = options.queues.then(|| self.rivals.encoder(&permit, stream));
+        let encoder = options
+            .reconnects
+            .then(|| self.rivals.encoder(&permit, stream));
         let claim = async {
             if let Some(encoder) = &encoder {
                 (self

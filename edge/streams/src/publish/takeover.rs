@@ -47,6 +47,20 @@ impl Streams {
         }
         self.rooms.admission.admit(permit.protocol)?;
         self.admit_unless_saturated(&permit)?;
+        if options.reconnects {
+            let (stream, room) = (
+                permit.stream(Verb::Publish)?,
+                self.rooms.get(&permit.access.room)?,
+            );
+            let (encoder, identity) = (
+                self.rivals.encoder(&permit, stream),
+                &permit.access.identity,
+            );
+            (self
+                .rivals
+                .admit(&encoder, &self.node, &room, stream, identity))
+            .await?;
+        }
         drop(self.publications.reserve(&permit.access.room.tenant)?);
         Ok(Admitted::Takeover(Box::new(Takeover {
             streams: self.clone(),
