@@ -46,6 +46,8 @@ pub struct Room {
     pub(crate) received: AtomicU64,
     /// The time for which this edge has transcoded its renditions, since the last row of telemetry.
     pub transcoded_ms: AtomicU64,
+    /// Each job that records it holds a clone.
+    pub recorders: Arc<()>,
     /// Both in bit/s, between the last two sweeps.
     pub(crate) bps: AtomicU64,
     pub(crate) roster: Mutex<Roster>,
@@ -129,6 +131,7 @@ impl Room {
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
             transcoded_ms: AtomicU64::new(0),
+            recorders: Arc::default(),
             bps: AtomicU64::new(0),
             roster: Mutex::default(),
             is_large: AtomicBool::new(false),

@@ -49,6 +49,9 @@ pub struct Answer {
     /// The number of members.
     #[prost(uint32, tag = 3)]
     pub members: u32,
+    /// The edge does not record the room. One before 0.6.0 never says so.
+    #[prost(bool, tag = 4)]
+    pub is_no_recorder: bool,
 }
 
 impl Rooms {
@@ -149,8 +152,12 @@ impl Rooms {
                 participants: page.participants,
                 viewers: room.viewers(),
                 members: room.members(),
+                is_no_recorder: Arc::strong_count(&room.recorders) == 1,
             },
-            _ => Answer::default(),
+            _ => Answer {
+                is_no_recorder: true,
+                ..Answer::default()
+            },
         }
     }
 }

@@ -22,6 +22,8 @@ const MAX_RUNNING: usize = 200;
 const MAX_WAITING: usize = 2_000;
 /// The caches have this much of a stream, in ms.
 pub(super) const CACHED_MS: u64 = 8_000;
+/// The time that a job needs to begin, in ms.
+const MARGIN_MS: u64 = 1_000;
 /// How long an edge that cannot record waits for another one to begin.
 const RECORDER_AWAITED: Duration = Duration::from_secs(6);
 
@@ -181,6 +183,26 @@ impl Recorder {
         actor: Option<&str>,
         ended_ms: u64,
     ) -> Result<(), RecordError> {
+        self.stop_as_of(unix_ms(), name, id, actor, ended_ms).await
+    }
+
+    /// Ends a recording that has no recorder in reach, and begins another with what the caches have.
+    pub(super) async fn replace(&self, room: &Room, id: &str) -> Result<(), RecordError> {
+        let (name, at_ms) = (room.name(), unix_ms() - CACHED_MS + MARGIN_MS);
+        tracing::warn!(room = %name, recording = id, "no recorder is in reach; starting another recording");
+        let ended = self.describe(name, id);
+        self.stop_as_of(at_ms, name, id, None, at_ms).await?;
+        self.begin(room, ended.starter(), at_ms).await.map(drop)
+    }
+
+    async fn stop_as_of(
+        &self,
+        at_ms: u64,
+        name: &RoomName,
+        id: &str,
+        actor: Option<&str>,
+        ended_ms: u64,
+    ) -> Result<(), RecordError> {
         let known = self.describe(name, id);
         let earlier_ms = self
             .actions(name)
@@ -193,7 +215,7 @@ impl Recorder {
             published: Vec::new(),
             ..known
         };
-        let at_ms = unix_ms().max(earlier_ms.saturating_add(1));
+        let at_ms = at_ms.max(earlier_ms.saturating_add(1));
         self.act(
             Change::StopRecording(id.into()),
             actor.unwrap_or_default(),

@@ -101,7 +101,7 @@ impl Recorder {
     pub(crate) async fn keep_report(&self, job: &Job, room: &Room) -> u64 {
         let (node, mut states) = (&self.streams.node, room.state());
         let (mut report, mut saved) = (job.report().unwrap_or_default(), None);
-        let mut announced = None;
+        let (mut announced, _recording) = (None, room.recorders.clone());
         loop {
             let state = states.borrow_and_update().clone();
             let control = state.as_ref().and_then(|state| state.control.as_ref());

@@ -36,6 +36,13 @@ const RULE_KEPT: Duration = Duration::from_secs(30);
 const USERS_KEPT: Duration = Duration::from_secs(5);
 /// A start that has failed is repeated after a pause, or when the room's edges change. Each may leave two actions.
 const RESTART: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
+/// How often a publisher's edge that does not record asks whether another one does.
+const SURVEY: Duration = Duration::from_secs(1);
+/// It takes over when none has for this long, which the caches cover.
+const ORPHANED: Duration = Duration::from_secs(5);
+/// The same for a recording that a controller has started, which a brief fault shall not divide.
+const CONTROLLERS_ORPHANED: Duration = Duration::from_secs(15);
+
 /// Edges that record at once.
 const COPIES: usize = 2;
 
@@ -125,6 +132,9 @@ struct Phase {
     /// Held by an edge that knows the class well enough to end it.
     room: Option<Arc<Room>>,
     has_joined: bool,
+    /// When the edges were last asked for a recorder, and since when there has been none.
+    surveyed: Option<Instant>,
+    orphaned: Option<Instant>,
     /// Since when a start or a further recorder is due.
     due: Option<Instant>,
     backoff: Backoff,
@@ -239,7 +249,40 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// A publisher's edge that has another directory than the recorders begins a new recording when they are all gone.
+    /// Whether this edge has a stream that no edge in reach has recorded for this long.
+    async fn is_orphaned(
+        &mut self,
+        room: &Room,
+        state: &RoomState,
+        id: &str,
+        patience: Duration,
+    ) -> bool {
+        let (recorder, node, phase) = (self.recorder, &self.recorder.streams.node, &mut self.phase);
+        let is_responsible = recorder.is_cut_off.load(Relaxed)
+            && !node.attached().is_empty()
+            && recorder.own_report(id).is_none()
+            && state
+                .streams
+                .iter()
+                .any(|it| it.origin == node.id().as_str());
+        if !is_responsible {
+            phase.orphaned = None;
+        } else if phase.surveyed.is_none_or(|at| at.elapsed() >= SURVEY) {
+            let asked = *phase.surveyed.insert(Instant::now());
+            let (answers, _) = recorder
+                .streams
+                .rooms
+                .survey(room, &Question::default())
+                .await;
+            let has_none = answers.iter().all(|(_, it)| it.is_no_recorder);
+            phase.orphaned = has_none.then(|| phase.orphaned.unwrap_or(asked));
+        }
+        phase
+            .orphaned
+            .is_some_and(|since| since.elapsed() >= patience)
+    }
+
+    /// A publisher's edge that cannot join a recording begins a new one when its recorders are all out of reach.
     async fn join_if_needed(
         &mut self,
         room: &Room,
@@ -256,9 +299,16 @@ impl Follower<'_> {
         let start = start.filter(|(_, it)| {
             recorder.is_cut_off.load(Relaxed) || unix_ms() < it.started_ms + 2 * CACHED_MS
         });
-        let Some((_, start)) = start.filter(|_| !self.phase.has_joined) else {
+        if self.phase.has_joined {
             return Ok(());
-        };
+        }
+        let patience = start.as_ref().map_or(CONTROLLERS_ORPHANED, |_| ORPHANED);
+        let is_orphaned = self.is_orphaned(room, state, id, patience).await;
+        // It may have been stopped during the survey.
+        let current = room.state().borrow().as_deref().and_then(announced);
+        if current.as_deref() != Some(id) || (start.is_none() && !is_orphaned) {
+            return Ok(());
+        }
         let rule = self.rule(name).await?;
         let turn = recorder.starting.lock().await;
         let (recorders, mut candidates) =
@@ -267,28 +317,21 @@ impl Follower<'_> {
         let present = candidates.iter().filter(|edge| is_recorder(edge)).count();
         candidates.retain(|edge| !is_recorder(edge));
         let directory = recorder.streams.jobs.abilities().directory;
-        let can_join =
-            !rule.stores.is_empty() || recorders.iter().all(|(_, it)| it.directory == directory);
-        let is_orphaned = present == 0 && state.streams.iter().any(|it| it.origin == own);
-        let is_due = (present < COPIES || is_recorder(own))
-            && (can_join || (is_orphaned && recorder.is_cut_off.load(Relaxed)))
+        let joinable = start.filter(|_| {
+            !rule.stores.is_empty() || recorders.iter().all(|(_, it)| it.directory == directory)
+        });
+        let is_due = (is_orphaned
+            || (joinable.is_some() && (present < COPIES || is_recorder(own))))
             && recorder.own_report(id).is_none()
             && recorder.obstacle(state, &rule).is_none();
         let rank = candidates.iter().position(|edge| edge == own);
-        if !self
-            .phase
-            .is_turn(is_due, rank.unwrap_or(0) + usize::from(!can_join))
-        {
+        if !self.phase.is_turn(is_due, rank.unwrap_or(0)) {
             return Ok(());
-        } else if can_join {
+        } else if let Some((_, start)) = joinable {
             return recorder.join(&start).await;
         }
         drop(turn);
-        recorder.stop(name, id, None, unix_ms()).await?;
-        recorder
-            .begin(room, start.starter(), unix_ms())
-            .await
-            .map(drop)
+        recorder.replace(room, id).await
     }
 
     /// An edge that has only received a class from elsewhere cannot tell its end from a partition.
