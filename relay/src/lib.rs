@@ -49,3 +49,5 @@ mod shared;
 pub mod tables;
 mod tickets;
 pub mod tls;
+
+pub use registries::disk::decode_file;

@@ -122,16 +122,18 @@ fn write(path: &Path, message: &impl Message) -> io::Result<()> {
     )
 }
 
+/// The message in a file of saved state.
+pub fn decode_file<M: Message + Default>(file: &[u8]) -> io::Result<M> {
+    match file.split_at_checked(1 + SHA256_OUTPUT_LEN) {
+        Some(([VERSION, sum @ ..], body)) if digest(&SHA256, body).as_ref() == sum => {
+            M::decode(body).map_err(io::Error::other)
+        }
+        _ => Err(io::Error::other("it is damaged, or of a later release")),
+    }
+}
+
 fn read<M: Message + Default>(path: &Path) -> Option<M> {
-    let read =
-        fs::read(path).and_then(
-            |bytes| match bytes.split_at_checked(1 + SHA256_OUTPUT_LEN) {
-                Some(([VERSION, sum @ ..], body)) if digest(&SHA256, body).as_ref() == sum => {
-                    M::decode(body).map_err(io::Error::other)
-                }
-                _ => Err(io::Error::other("it is damaged, or of a later release")),
-            },
-        );
+    let read = fs::read(path).and_then(|file| decode_file(&file));
     if let Err(error) = &read
         && error.kind() != io::ErrorKind::NotFound
     {

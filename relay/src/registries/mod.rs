@@ -1,7 +1,7 @@
 //! Drives [`Autonomy`](crate::autonomy::Autonomy): calls between edges and registries, requests to the controller, and the disk.
 
 mod calls;
-mod disk;
+pub(crate) mod disk;
 pub(crate) mod driver;
 pub(crate) mod hub;
 pub(crate) mod requests;

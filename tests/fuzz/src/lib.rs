@@ -14,6 +14,7 @@ mod public_keys;
 mod recording;
 mod rtmp_client;
 mod rtmp_session;
+mod saved_state;
 mod telemetry;
 mod tracker;
 mod transcode;
@@ -47,6 +48,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("recording", recording::run),
     ("rtmp_client", rtmp_client::run),
     ("rtmp_session", rtmp_session::run),
+    ("saved_state", saved_state::run),
     ("telemetry", telemetry::run),
     ("tracker", tracker::run),
     ("transcode", transcode::run),

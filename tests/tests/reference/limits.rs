@@ -11,7 +11,13 @@ use longspan_proto::share::FACTOR;
 use crate::structure::root;
 
 /// Where limits are looked for.
-const SOURCES: [&str; 4] = ["controller", "edge", "roomlog", "topology/src/policy.rs"];
+const SOURCES: [&str; 5] = [
+    "controller",
+    "edge",
+    "relay/src/autonomy",
+    "roomlog",
+    "topology/src/policy.rs",
+];
 
 /// The scopes, with their headings. Tenants have the first three in common.
 const SCOPES: [(&str, &str); 6] = [

@@ -1,0 +1,31 @@
+//! What a node keeps on its disk for an outage. The input is a file, and also the message in one.
+
+use std::{sync::Arc, time::Duration};
+
+use longspan_proto::{
+    control::{RoomActions, Snapshot, StoredEvents},
+    ids::NodeId,
+};
+use longspan_relay::{
+    autonomy::{Autonomy, Now, Saved},
+    decode_file,
+};
+use longspan_roomlog::journal::Reporter;
+use prost::Message;
+
+pub fn run(input: &[u8]) {
+    let (now, node) = (Now::default(), NodeId::new("node").expect("a name"));
+    let actions = decode_file(input).or_else(|_| RoomActions::decode(input));
+    let saved = Saved {
+        snapshot: Snapshot::decode(input).ok().map(|it| (it, Duration::ZERO)),
+        actions: actions.unwrap_or_default().actions,
+    };
+    let restart =
+        |saved| Autonomy::new(now, node.clone(), Arc::default(), saved).saved(now.time, None);
+    let once = restart(saved);
+    assert_eq!(restart(once.clone()), once);
+
+    if let Ok(stored) = StoredEvents::decode(input) {
+        Reporter::restore(node, stored).request();
+    }
+}
