@@ -181,6 +181,13 @@ pub const AUTONOMY: Feature = Feature {
     concerns_relays: true,
 };
 
+/// A visit that is reported after a later one of the same user still counts.
+pub const LATE_VISITS: Feature = Feature {
+    bit: 1 << 24,
+    name: "late_visits",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -207,6 +214,7 @@ pub const SUPPORTED: &[Feature] = &[
     SUBSETS,
     SAFEGUARDS,
     AUTONOMY,
+    LATE_VISITS,
 ];
 
 /// The bits that this release announces in a link's hello.
@@ -248,6 +256,7 @@ mod tests {
         ("0.3", 0x3f_ffff, 0xf),
         ("0.4", 0x7f_ffff, 0xf),
         ("0.5", 0xff_ffff, 0xf),
+        ("0.6", 0x1ff_ffff, 0xf),
     ];
 
     #[test]

@@ -143,7 +143,12 @@ impl Journal {
 
     /// Applies the waiting events, and ends the classes between them.
     pub(super) fn merge(&mut self, now_ms: u64, rules: BacklogMerge) {
-        for (id, mut event) in self.backlog.take_sorted() {
+        let events = self.backlog.take_sorted();
+        let late_visits = match rules.adds_late_visits {
+            true => self.late_visits(&events),
+            false => BTreeMap::new(),
+        };
+        for (position, (id, mut event)) in events.into_iter().enumerate() {
             if subject(&event) == Subject::default() {
                 // An edge that had nobody left was only silent. It may still repeat its last report.
                 if let Some(session) = self.sessions.get_mut(&id) {
@@ -156,6 +161,12 @@ impl Journal {
             let is_empty = || self.sessions.values().all(|session| session.present == 0);
             if !event.ends && self.started_ms > 0 && is_empty() {
                 self.end_before(now_ms, &mut event, rules);
+            }
+            if let Some(visit) = late_visits.get(&position) {
+                self.add_late_visit(now_ms, id, &event, visit);
+                if !visit.continues {
+                    continue;
+                }
             }
             self.apply_event(now_ms, id, event);
         }

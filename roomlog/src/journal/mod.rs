@@ -7,6 +7,7 @@
 mod backlog;
 mod encoding;
 mod erasure;
+mod late_visits;
 mod reporter;
 #[cfg(test)]
 mod tests;

@@ -244,6 +244,7 @@ impl World {
     fn deliver(&mut self, count: usize, commits: bool) {
         self.group.merge(BacklogMerge {
             empty_ms: 300,
+            adds_late_visits: true,
             ..BacklogMerge::default()
         });
         let Some(journal) = self.group.machine.journal(&room()) else {

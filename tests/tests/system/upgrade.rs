@@ -7,7 +7,13 @@ use serde_json::{Value, json};
 
 use super::recording::items;
 use crate::{
-    kit::{backbone::Backbone, command::binary, flv::runs_on, member::Member, releases},
+    kit::{
+        backbone::{Backbone, autonomy},
+        command::binary,
+        flv::runs_on,
+        member::Member,
+        releases,
+    },
     smoke::restart::{REGIONS, stop, watch},
 };
 
@@ -19,7 +25,6 @@ async fn the_previous_release_is_upgraded_and_rolled_back() {
         return;
     };
     let mut lesson = Lesson::start(&previous).await;
-    lesson.abandon_upgrade(&previous).await;
     lesson.roll_to(&binary()).await;
     lesson.roll_to(&previous).await;
 }
@@ -31,6 +36,8 @@ pub struct Lesson {
     backbone: Backbone,
     /// The number of messages so far.
     sent: u64,
+    /// Its first release is older than 0.5.0.
+    lacks_autonomy: bool,
 }
 
 impl Lesson {
@@ -39,6 +46,7 @@ impl Lesson {
         let args = ["--regions", &REGIONS.join(",")];
         let backbone = Backbone::start_by(Command::new(release), data, &args, &[]);
         let mut lesson = Lesson {
+            lacks_autonomy: autonomy(&backbone.region("hk").edge_admin).await.is_null(),
             replaced: BTreeMap::new(),
             backbone,
             sent: 0,
@@ -47,8 +55,8 @@ impl Lesson {
         lesson
     }
 
-    /// Upgrades the controller and the publisher's region, and rolls them back before any feature has switched on.
-    async fn abandon_upgrade(&mut self, previous: &Path) {
+    /// Upgrades the controller and the publisher's region, and rolls them back to 0.3.0 before `autonomy` has switched on.
+    pub async fn abandon_upgrade(&mut self, previous: &Path) {
         let hk = self.backbone.region("hk");
         for release in [&binary(), previous] {
             for (role, node) in [
@@ -97,7 +105,7 @@ impl Lesson {
         drop((viewer, newcomer, member));
         let is_upgrade = release == binary();
         for edge in &edges[1..] {
-            if is_upgrade {
+            if is_upgrade && self.lacks_autonomy {
                 self.assert_no_autonomy().await;
             }
             self.replace(release, "edge", edge).await;

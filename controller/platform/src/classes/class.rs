@@ -59,6 +59,9 @@ pub struct End {
     pub at_ms: u64,
     /// Why.
     pub reason: String,
+    /// Its first join, if that was before its start and reported late.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_joined_ms: Option<u64>,
     /// The number of identities.
     pub participants: u32,
     /// The sum of their times.
@@ -87,6 +90,12 @@ impl Class {
         class_id(&self.name(), self.started_ms)
     }
 
+    /// Its start, corrected by late events.
+    pub(super) fn began_ms(&self) -> u64 {
+        let earlier = self.end.as_ref().and_then(|end| end.first_joined_ms);
+        earlier.unwrap_or(self.started_ms)
+    }
+
     pub(super) fn view(&self, retention: &Retention) -> api::Class {
         let (id, end) = (self.id(), self.end.as_ref());
         api::Class {
@@ -94,7 +103,7 @@ impl Class {
             id,
             tenant: self.tenant.to_string(),
             room: self.room.to_string(),
-            started_ms: self.started_ms,
+            started_ms: self.began_ms(),
             ended_ms: end.map(|end| end.at_ms),
             end_reason: end.map(|end| end.reason.clone()),
             participants: end.map(|end| end.participants),

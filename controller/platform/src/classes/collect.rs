@@ -25,6 +25,9 @@ pub(crate) const CURSOR: &str = "(classes)";
 /// The visitors of one list as JSON, in bytes; and the lists in one transaction, below etcd's 1.5 MB.
 const LIST_BYTES: usize = MAX_VALUE - 1_024;
 const LISTS: usize = 16;
+/// A join that is less than this before its class's start was not reported late, in ms.
+const LATE_MS: u64 = 5_000;
+
 /// How often running classes without users are compared with their journals.
 const LOST_CHECK: Duration = Duration::from_secs(300);
 
@@ -205,7 +208,9 @@ impl Classes {
                 };
                 lists.push((Attendance::id(&id, number), list));
             }
+            let joins = visitors.iter().map(|Visitor(_, _, first_ms, ..)| *first_ms);
             class.end = Some(End {
+                first_joined_ms: joins.min().filter(|ms| ms + LATE_MS < class.started_ms),
                 at_ms: ended_ms,
                 reason: end.reason,
                 participants: visitors.len() as u32,

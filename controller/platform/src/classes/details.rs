@@ -18,7 +18,7 @@ impl Services {
         const RECORDINGS: usize = 100;
         let class = self.classes.find(id, tenant).await?;
         let during = Query {
-            from_ms: Some(class.started_ms + 1),
+            from_ms: Some(class.began_ms() + 1),
             to_ms: class.end.as_ref().map(|end| end.at_ms),
             ..Query::of(None, Some(&class.name()))
         };

@@ -20,8 +20,8 @@ pub(super) struct Register {
     pub end: Option<RoomEvent>,
     last_seq: u64,
     erased: Vec<String>,
-    /// Each with the time of its last join.
-    visitors: BTreeMap<String, (Visitor, u64)>,
+    /// Each with the time of its join, while it is present.
+    visitors: BTreeMap<String, (Visitor, Option<u64>)>,
 }
 
 /// Adds the next event of a journal to the register of its class.
@@ -56,25 +56,28 @@ impl Register {
         let new = || {
             (
                 Visitor(identity.clone(), String::new(), at_ms, 0, 0, 0),
-                at_ms,
+                None,
             )
         };
         let (visitor, joined_ms) = self.visitors.entry(identity.clone()).or_insert_with(new);
-        let Visitor(_, name, _, left_ms, joins, total_ms) = visitor;
+        let Visitor(_, name, first_ms, left_ms, joins, total_ms) = visitor;
         if !event.name.is_empty() {
             *name = event.name;
         }
+        // A visit behind a closed border comes after later ones.
         if event.ends {
-            (*left_ms, *total_ms) = (at_ms, *total_ms + at_ms.saturating_sub(*joined_ms));
+            *left_ms = at_ms.max(*left_ms);
+            *total_ms += at_ms.saturating_sub(joined_ms.take().unwrap_or(at_ms));
         } else {
-            (*left_ms, *joins, *joined_ms) = (0, joins.saturating_add(1), at_ms);
+            (*first_ms, *joins, *joined_ms) =
+                (at_ms.min(*first_ms), joins.saturating_add(1), Some(at_ms));
         }
     }
 
     /// Leaves out a person who had joined before this time.
     pub fn erase(&mut self, identity: &str, before_ms: u64) {
         let has_joined =
-            |(Visitor(_, _, first_joined_ms, ..), _): &(Visitor, u64)| *first_joined_ms < before_ms;
+            |(Visitor(_, _, first_joined_ms, ..), _): &(Visitor, _)| *first_joined_ms < before_ms;
         if self.visitors.get(identity).is_some_and(has_joined) {
             self.visitors.remove(identity);
             self.erased.push(identity.to_owned());
@@ -112,8 +115,10 @@ impl Register {
                     joins,
                     total_ms,
                 );
-                self.visitors
-                    .insert(identity, (visitor, attendee.joined_ms));
+                self.visitors.insert(
+                    identity,
+                    (visitor, (left_ms == 0).then_some(attendee.joined_ms)),
+                );
             } else if first_joined_ms <= ended_ms && left_ms >= self.class_ms {
                 self.is_complete = false;
             }
@@ -122,9 +127,11 @@ impl Register {
 
     /// Everybody's time until now, ordered by identity.
     pub fn visitors(self, now_ms: u64) -> Vec<Visitor> {
-        let until_now = |(mut visitor, joined_ms): (Visitor, u64)| {
+        let until_now = |(mut visitor, joined_ms): (Visitor, Option<u64>)| {
             let Visitor(.., left_ms, _, total_ms) = &mut visitor;
-            *total_ms += u64::from(*left_ms == 0) * now_ms.saturating_sub(joined_ms);
+            if let Some(joined_ms) = joined_ms {
+                (*left_ms, *total_ms) = (0, *total_ms + now_ms.saturating_sub(joined_ms));
+            }
             visitor
         };
         self.visitors.into_values().map(until_now).collect()
@@ -176,6 +183,20 @@ mod tests {
             joins,
             total_ms,
         )
+    }
+
+    #[test]
+    fn a_late_visit_moves_only_the_first_join() {
+        let mut first = registers(0).remove(0);
+        for (ends, at_ms) in [(false, 2), (true, 6)] {
+            first.visit(RoomEvent {
+                identity: "ann".into(),
+                ends,
+                at_ms,
+                ..RoomEvent::default()
+            });
+        }
+        assert_eq!(first.visitors(60)[0], visitor("ann", 2, 30, 3, 19));
     }
 
     #[test]

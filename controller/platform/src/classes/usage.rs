@@ -47,12 +47,14 @@ impl Classes {
     /// The times of a class's rows. One that also covers the room's next class counts there.
     fn period(&self, class: &Class) -> Result<RangeInclusive<u64>, Error> {
         let all = self.all.view()?;
+        let ended_ms = class.end.as_ref().map_or(0, |end| end.at_ms);
         let starts = all
             .find(&class.name().to_string())
+            // One that has ended earlier was on the other side of a partition.
+            .filter(|(_, other)| other.end.as_ref().is_none_or(|end| end.at_ms >= ended_ms))
             .map(|(_, other)| other.started_ms);
         let later = starts.filter(|started_ms| *started_ms > class.started_ms);
-        let ended_ms = class.end.as_ref().map_or(0, |end| end.at_ms);
-        Ok(class.started_ms + 1..=later.fold(ended_ms + INTERVAL_MS, u64::min))
+        Ok(class.began_ms() + 1..=later.fold(ended_ms + INTERVAL_MS, u64::min))
     }
 
     async fn measure(&self, classes: &[Arc<Class>]) -> Result<(), Error> {

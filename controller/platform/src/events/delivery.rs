@@ -12,6 +12,7 @@ use longspan_proto::{
         GroupErasure, JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor,
         group_query::Request, journal_change::Change,
     },
+    features::LATE_VISITS,
     ids::RoomName,
 };
 use tokio::time::sleep;
@@ -118,6 +119,7 @@ impl RoomLogs {
         let known = self.backbone.inspect(move |state| {
             let outlook = Outlook {
                 has_autonomy: query::lacks_autonomy(state).is_none(),
+                has_late_visits: query::all_have(state, LATE_VISITS),
                 is_just_back: query::is_just_back(state, group),
                 is_any_edge_away: query::is_any_edge_away(state),
             };

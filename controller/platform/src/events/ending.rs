@@ -19,6 +19,7 @@ const MAX_WAIT_MS: u64 = 300_000;
 pub(super) struct Outlook {
     /// All members of groups read the time of an end.
     pub has_autonomy: bool,
+    pub has_late_visits: bool,
     pub is_just_back: bool,
     pub is_any_edge_away: bool,
 }
@@ -46,6 +47,7 @@ pub(super) fn merge(
     }
     let one_class = BacklogMerge {
         last_late_ms: backlog.last_late_ms,
+        adds_late_visits: outlook.has_late_visits,
         ..BacklogMerge::default()
     };
     Some(match is_live && has_unseen_users {

@@ -10,6 +10,7 @@ fn rules() -> BacklogMerge {
     BacklogMerge {
         empty_ms: 20_000,
         created_empty_ms: HOUR_MS,
+        adds_late_visits: true,
         ..BacklogMerge::default()
     }
 }
@@ -152,4 +153,76 @@ fn an_erasure_holds_at_the_edge_and_in_the_backlog() {
         group.apply(Command::Erase(erasure));
         assert_eq!(merged(&mut group, rules()), left);
     }
+}
+
+/// Anna's visits abroad are numbered before those at two edges behind the border. Returns her seconds, first join and last leave.
+fn on_both_sides(
+    abroad: &[(u64, u64)],
+    is_still_abroad: bool,
+    at_home: [(u64, u64); 2],
+    rules: BacklogMerge,
+) -> [u64; 3] {
+    let seconds = |(from, to): (u64, u64)| visit("anna", from * 1_000, to * 1_000);
+    let (mut group, mut edge) = (late(), reporter(1));
+    let mut events = Vec::from_iter(abroad.iter().copied().flat_map(seconds));
+    let leave = events.pop_if(|_| is_still_abroad);
+    group.report(&mut edge, events);
+    group.merge(rules);
+    for (number, visit) in (2..).zip(at_home) {
+        group.report(&mut reporter(number), seconds(visit));
+    }
+    merged(&mut group, rules);
+    group.report(&mut edge, leave);
+    let story = merged(&mut group, rules);
+
+    let journal = group.journal();
+    let own = Vec::from_iter(journal.events_after(0).filter(|it| it.identity == "anna"));
+    assert!(
+        own.chunks(2).all(|it| !it[0].ends && it[1].ends) && journal.is_empty(),
+        "{story}"
+    );
+    let anna = journal.attendees_after("").next().unwrap();
+    assert_eq!(
+        anna.total_ms,
+        own.chunks(2)
+            .map(|it| it[1].at_ms - it[0].at_ms)
+            .sum::<u64>(),
+        "{story}"
+    );
+    [anna.total_ms, anna.first_joined_ms, anna.left_ms].map(|ms| ms / 1_000)
+}
+
+#[test]
+fn each_second_of_a_user_on_both_sides_of_a_border_counts_once() {
+    let abroad = [(30, 40), (70, 80)];
+    let times = [10, 20, 30, 35, 50, 75, 90];
+    let visits = times.iter().flat_map(|from| times.map(|to| (*from, to)));
+    let visits = Vec::from_iter(visits.filter(|(from, to)| from < to));
+    for at_home in visits.iter().flat_map(|a| visits.iter().map(|b| [*a, *b])) {
+        let all = Vec::from_iter(BTreeSet::from_iter(
+            abroad
+                .iter()
+                .chain(&at_home)
+                .flat_map(|(from, to)| *from..*to),
+        ));
+        for is_still_abroad in [false, true] {
+            assert_eq!(
+                on_both_sides(&abroad, is_still_abroad, at_home, rules()),
+                [all.len() as u64, all[0], all[all.len() - 1] + 1],
+                "{at_home:?} {is_still_abroad}"
+            );
+        }
+    }
+}
+
+#[test]
+fn late_visits_are_added_only_when_all_members_can() {
+    let older = BacklogMerge {
+        adds_late_visits: false,
+        ..rules()
+    };
+    assert_eq!(
+        on_both_sides(&[(30, 40)], false, [(10, 50); 2], older),
+        [20, 30, 50]
+    );
 }

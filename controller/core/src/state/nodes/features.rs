@@ -45,11 +45,16 @@ impl Nodes {
         all.find_map(|(id, features)| (!SCHEDULING.is_in(features)).then_some(id))
     }
 
-    /// Names a node or controller that cannot start classes without a controller. Nodes without a lease count too,
-    /// because a new leader may not have seen them yet.
+    /// Names a node or controller that cannot start classes without a controller.
     pub fn lacks_autonomy(&self, cx: &Context) -> Option<NodeId> {
+        self.lacks(cx, AUTONOMY)
+    }
+
+    /// Names a node or controller without this feature. Nodes without a lease count too, because a new leader may not have
+    /// seen them yet.
+    pub fn lacks(&self, cx: &Context, feature: Feature) -> Option<NodeId> {
         let absent = self.membership.known().filter(|(id, known)| {
-            !AUTONOMY.is_in(known.info.features)
+            !feature.is_in(known.info.features)
                 && known
                     .down_ms
                     .is_none_or(|down_ms| cx.now.unix_ms < down_ms + AWAITED_MS)
@@ -58,10 +63,10 @@ impl Nodes {
         });
         let present = self.by_id.values().map(|node| &node.info);
         let mut nodes = present.chain(absent.map(|(_, known)| &known.info));
-        let older = nodes.find(|node| !AUTONOMY.is_in(node.features));
+        let older = nodes.find(|node| !feature.is_in(node.features));
         older
             .map(|node| node.id.clone())
-            .or_else(|| self.controller_without(cx, AUTONOMY))
+            .or_else(|| self.controller_without(cx, feature))
     }
 
     /// Whether a node can start classes without a controller.

@@ -382,6 +382,11 @@ pub fn lacks_autonomy(state: &State) -> Option<NodeId> {
     state.nodes.lacks_autonomy(&state.cx)
 }
 
+/// Whether all nodes and controllers have this feature.
+pub fn all_have(state: &State, feature: Feature) -> bool {
+    state.nodes.lacks(&state.cx, feature).is_none()
+}
+
 /// How often the settings in snapshots have changed during this term.
 pub fn snapshot_changes(state: &State) -> u64 {
     state.delivery.snapshots.changes()
