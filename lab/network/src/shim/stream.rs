@@ -8,7 +8,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split},
     net::TcpStream,
     sync::mpsc,
-    time::sleep_until,
+    time::{sleep_until, timeout},
 };
 
 use super::node::EmulatedNode;
@@ -26,6 +26,9 @@ pub const MAX_CHUNKS: usize = 64;
 
 /// Bytes in one chunk.
 const CHUNK: usize = 16 << 10;
+
+/// A direction ends when its link has dropped a chunk for this long. Otherwise every abandoned connection would last as long as a cut.
+pub(super) const GIVE_UP: Duration = Duration::from_secs(30);
 
 pub(super) fn delay(node: EmulatedNode, inner: TcpStream) -> Delayed {
     let (peer, net) = inner.peer_addr().map_or_else(
@@ -60,7 +63,9 @@ async fn carry(
                 Ok(_) => {}
             }
             let chunk = buffer.split().freeze();
-            let at = arrival(node.began, &mut link, chunk.len()).await;
+            let Ok(at) = timeout(GIVE_UP, arrival(node.began, &mut link, chunk.len())).await else {
+                return;
+            };
             if sender.send((node.began.instant(at), chunk)).await.is_err() {
                 return;
             }

@@ -211,3 +211,24 @@ async fn a_stream_is_delayed_both_ways_and_ends_as_it_should() {
         .expect("in time")
         .expect("the end was seen");
 }
+
+#[tokio::test]
+async fn a_stream_over_a_cut_link_is_given_up() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let path = dir.path().join("world.json");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let to = listener.local_addr().expect("an address");
+    let mut world = world(&path, "127.0.0.1:9".parse().expect("an address"), to);
+    world
+        .apply(&Change::cut("cn-beijing", "cn-shanghai"))
+        .expect("cut");
+    world.write(&path).expect("written");
+    let mut ours = shim(&path).stream(TcpStream::connect(to).await.expect("connected"));
+    let (mut theirs, _) = listener.accept().await.expect("a connection");
+    ours.write_all(b"lost").await.expect("written");
+    tokio::time::pause();
+    tokio::time::sleep(2 * stream::GIVE_UP).await;
+    tokio::time::resume();
+    let end = timeout(PATIENCE, theirs.read(&mut [0; 4])).await;
+    assert_eq!(end.expect("in time").expect("read"), 0);
+}
