@@ -163,7 +163,11 @@ impl Feature for Recordings {
             }
         });
         // The removal of a tenant ends a recording without its room, as did the release 0.1.0.
-        Ok((recording.progress.ended_ms == 0) != (room.announced.as_ref() == Some(&recording.id)))
+        let is_announced = room.announced.as_ref() == Some(&recording.id);
+        Ok(match recording.progress.ended_ms {
+            0 => !is_announced && !recording.progress.is_orphaned,
+            _ => is_announced,
+        })
     }
 
     /// Also sets what the room's users are shown.
@@ -172,8 +176,8 @@ impl Feature for Recordings {
         self.all.save(tx, id, recording)?;
         self.rooms.update(tx, &recording.name(), |control| {
             match recording.progress.ended_ms {
-                // The one that the controller knew first continues.
-                0 if recording.progress.outage.is_some()
+                // The one that the controller knew first continues, unless it is orphaned.
+                0 if (recording.progress.outage.is_some() || recording.progress.is_orphaned)
                     && control.recording.as_ref().is_some_and(|other| other != id) => {}
                 0 => {
                     control.recording = Some(id.clone());
@@ -281,7 +285,10 @@ impl Recordings {
         let starts = stream::iter(due.await?).for_each_concurrent(STARTS, |ended| async move {
             let author = Author {
                 owner: ended.started_by.clone(),
-                reason: format!("the residency that ended {} was undone", ended.id),
+                reason: match ended.progress.is_orphaned {
+                    true => format!("the recorders of {} are out of reach", ended.id),
+                    false => format!("the residency that ended {} was undone", ended.id),
+                },
             };
             if let Err(why) = self.try_to_start(&ended.name(), Some(&author)).await {
                 tracing::debug!(room = %ended.name(), %why, "cannot start a recording");

@@ -54,6 +54,7 @@ impl Recording {
             Phase::Recording => {
                 self.keep_recorders(facts);
                 self.note_interruption(facts);
+                self.note_orphaning(facts);
                 self.follow_publications(facts);
                 self.follow_directory(facts.edges);
                 self.follow_uploads(facts);
@@ -83,6 +84,10 @@ impl Recording {
         let is_misplaced =
             !self.progress.recorders.is_empty() && !room.allows(&self.progress.country);
         let is_unknown = room.published_ms.is_none() && self.may_be_published(facts);
+        let has_met = match self.progress.is_orphaned {
+            true => !self.progress.is_interrupted,
+            false => self.progress.outage.is_some(),
+        };
         match self.class(facts, is_unknown) {
             Class::Over(at_ms) => self.end(now_ms, at_ms),
             Class::GivenUp(at_ms) => {
@@ -95,8 +100,7 @@ impl Recording {
             }
             // Both sides of a partition have recorded the room.
             Class::Running
-                if self.progress.outage.is_some()
-                    && room.announced.as_ref().is_some_and(|id| *id != self.id) =>
+                if has_met && room.announced.as_ref().is_some_and(|id| *id != self.id) =>
             {
                 self.end(now_ms, now_ms)
             }
@@ -142,7 +146,7 @@ impl Recording {
         }
     }
 
-    /// Whether the residency that ended it has been undone, so that its class is to be recorded again.
+    /// Whether it is orphaned, or the residency that ended it has been undone, so that its class is to be recorded again.
     pub fn needs_successor(&self, room: &RoomActivity) -> bool {
         self.progress.is_displaced
             && room.ended_ms <= self.started_ms

@@ -310,7 +310,9 @@ impl Recordings {
                 self.all.get(tx, &announced)?;
             }
             let (all, stores) = (self.all.scan(tx)?, self.stores.scan(tx)?);
-            if let Some(running) = of_room(&all, name).find(|other| other.progress.ended_ms == 0) {
+            if let Some(running) = of_room(&all, name)
+                .find(|other| other.progress.ended_ms == 0 && !other.progress.is_orphaned)
+            {
                 return Ok((running.id.clone(), None));
             }
             let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&name.tenant)?);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use longspan_api::RoomEventType;
 
 use super::recording::{Facts, GONE_MS, Recorder, Recording};
-use crate::jobs::placement::{Edge, Edges, choose};
+use crate::jobs::placement::{Edge, Edges, Need, choose};
 
 /// Edges that record at once.
 const COPIES: usize = 2;
@@ -13,6 +13,8 @@ const COPIES: usize = 2;
 pub(super) const MAX_RECORDERS: usize = 32;
 /// A recorder replaces another one after this time, by which it has caught up.
 const SETTLED_MS: u64 = 3_000;
+/// Lost recorders that no edge can replace are waited for this long, so that a brief fault does not divide a recording.
+const ORPHANED_MS: u64 = 15_000;
 
 impl Recording {
     pub(super) fn keep_recorders(&mut self, facts: &Facts) {
@@ -85,6 +87,38 @@ impl Recording {
         };
         if !room.is_uncertain {
             self.progress.is_interrupted = !self.progress.recorders.iter().any(records);
+        }
+    }
+
+    /// Asks for a successor when nobody in reach records what is published.
+    pub(super) fn note_orphaning(
+        &mut self,
+        &Facts {
+            now_ms,
+            room,
+            edges,
+            ..
+        }: &Facts,
+    ) {
+        let anywhere = Need {
+            directory: Some(""),
+            ..self.need(room, true)
+        };
+        let mut origins = room.streams.values().filter_map(|it| edges.get(&it.origin));
+        let has_alternative =
+            self.store.is_none() && origins.any(|edge| edge.obstacle(anywhere).is_none());
+        let it = &mut self.progress;
+        let is_lost =
+            |recorder: &Recorder| edges.get(&recorder.edge).is_none_or(|edge| edge.is_lost);
+        if room.announced.as_ref() != Some(&self.id) {
+            it.is_displaced = false;
+        } else if room.is_uncertain || !has_alternative || !it.recorders.iter().all(is_lost) {
+            // Once it is orphaned, its successor may be starting.
+            it.unreached_ms = 0;
+        } else if it.unreached_ms == 0 {
+            it.unreached_ms = now_ms;
+        } else if now_ms >= it.unreached_ms + ORPHANED_MS && !it.is_orphaned {
+            (it.is_orphaned, it.is_displaced) = (true, true);
         }
     }
 

@@ -165,9 +165,16 @@ pub struct Progress {
     pub empty_ms: u64,
     /// It was stopped on request, or could not start. No policy starts another one until the room has been empty.
     pub blocks_policy: bool,
-    /// A residency has ended it. If that is undone during its class, another recording follows.
+    /// A residency has ended it. If that is undone during its class, another recording follows. Also set until an orphaned one
+    /// has its successor.
     #[serde(skip_serializing_if = "is_default")]
     pub is_displaced: bool,
+    /// Since when its recorders have been lost, while a publisher's edge could record into another directory.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unreached_ms: u64,
+    /// That has lasted too long. It continues beside a successor, because its recorders may only be cut off.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_orphaned: bool,
     /// Something was uploaded that no finish job will see.
     pub needs_finish: bool,
     /// The edge that finishes or deletes it.

@@ -618,3 +618,48 @@ fn a_recording_that_was_given_up_gets_its_true_end() {
     world.report("e0", &report);
     assert_eq!(world.recording.progress.ended_ms, report.ended_ms);
 }
+
+#[test]
+fn a_recording_whose_only_recorder_is_cut_off_continues_beside_a_successor() {
+    let mut world = World::new();
+    world.recording.store = None;
+    world.room.announced = Some(world.recording.id.clone());
+    let run = |world: &mut World, ms: u64, lost: &str| {
+        for _ in 0..ms / STEP_MS {
+            for (id, edge) in &mut world.edges {
+                edge.is_lost = id.as_str() == lost;
+                edge.report.as_mut().unwrap().directory = id.to_string();
+            }
+            world.run(STEP_MS);
+        }
+        (
+            world.recording.progress.ended_ms == 0,
+            world.recording.needs_successor(&world.room),
+        )
+    };
+    run(&mut world, 1_000, "");
+    assert_eq!(world.recording.progress.directory, "e0");
+    assert_eq!(
+        run(&mut world, 60_000, "e0"),
+        (true, false),
+        "nothing is published here"
+    );
+
+    let claim = StreamClaim {
+        generation: Generation(1),
+        origin: "e1".parse().unwrap(),
+        claimed_ms: world.now_ms,
+    };
+    world.room.streams.insert("teacher".parse().unwrap(), claim);
+    for lost in ["e0", "", "e0"] {
+        assert_eq!(
+            run(&mut world, 12_000, lost),
+            (true, false),
+            "a brief fault"
+        );
+    }
+    assert_eq!(run(&mut world, 4_000, "e0"), (true, true));
+    world.room.announced = Some("rec-2".into());
+    assert_eq!(run(&mut world, 60_000, "e0"), (true, false));
+    assert_eq!(run(&mut world, 2_000, ""), (false, false));
+}

@@ -66,7 +66,7 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
         let hope = away.map(|away| format!("; the spool of {} may still fill them", away.edge));
         problems.push(format!(
             "it is incomplete: {:.1} s are missing, in the gaps that its manifest.json lists{}",
-            it.missing_ms as f64 / 1e3,
+            it.missing_ms.max(100) as f64 / 1e3,
             hope.unwrap_or_default()
         ));
     }
