@@ -18,6 +18,9 @@ pub(crate) struct Overlay {
     pub streams: Vec<(String, RegisteredStream)>,
     /// This edge's streams for which the controller may announce another generation before it answers.
     pub proposed: BTreeSet<(String, String)>,
+    /// The generations of the tentative ones. Higher ones stay hidden: the controller may put this edge's above them, and then
+    /// both publishers would have stopped.
+    pub undecided: BTreeMap<String, u64>,
     /// Streams have ended up to these generations, whatever the controller has sent.
     pub ended: BTreeMap<String, u64>,
     pub edges: Vec<String>,
@@ -36,14 +39,22 @@ impl Overlay {
             (sent, settings) => sent.or(settings.as_ref())?.clone(),
         };
         room.is_partial = self.is_partial && sent.is_none();
+        let is_shown = |stream: &String, generation| {
+            self.undecided
+                .get(stream)
+                .is_none_or(|own| generation <= *own)
+        };
         room.streams.retain(|it| {
             self.ended.get(&it.stream) < Some(&it.generation)
+                && is_shown(&it.stream, it.generation)
                 && !self
                     .proposed
                     .contains(&(it.origin.clone(), it.stream.clone()))
         });
         for (origin, stream) in &self.streams {
-            add_stream(&mut room, origin, stream);
+            if is_shown(&stream.stream, stream.generation) {
+                add_stream(&mut room, origin, stream);
+            }
         }
         if !self.edges.is_empty() {
             room.edges.extend_from_slice(&self.edges);

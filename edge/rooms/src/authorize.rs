@@ -1,6 +1,6 @@
 //! The check that every request with a token or stream key passes (docs/developer/tokens.md, "The check").
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use longspan_access::{
     CONTROLLER_WAIT, RECONNECT_WAIT,
@@ -18,6 +18,9 @@ use longspan_relay::pools::Slot;
 use tokio::sync::watch;
 
 use crate::{permit::Permit, protocol::Protocol, rooms::Rooms};
+
+/// How long a user waits for a room that only a controller can open. An election takes less.
+const ELECTION_WAIT: Duration = Duration::from_secs(8);
 
 /// What a client presents, and how it is connected.
 #[derive(Clone, Copy)]
@@ -126,6 +129,16 @@ impl Rooms {
         }
         if is_report {
             return Ok(permit);
+        }
+        // A user who is refused later must not have become a participant.
+        if let Some(room) = permit
+            .room
+            .as_ref()
+            .filter(|_| attends && permit.marks.is_none())
+            && let Err(why) = self.node.check_snapshot(room.name())
+            && room.settings(ELECTION_WAIT).await.is_none()
+        {
+            return Err(Denied::SettingsUnavailable(why));
         }
         // A link to a recording leads to an edge within the residency.
         if let Some(room) = permit

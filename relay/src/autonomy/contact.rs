@@ -9,7 +9,7 @@ const ABSENT_AFTER: Duration = Duration::from_secs(1);
 /// An election takes less.
 const WIDE_AFTER: Duration = Duration::from_secs(5);
 /// By then the registries abroad have answered, if any can.
-const CUT_OFF_AFTER: Duration = Duration::from_secs(7);
+pub(super) const CUT_OFF_AFTER: Duration = Duration::from_secs(7);
 /// By then the other nodes have returned too, and the leader has sent their streams.
 const STEADY_AFTER: Duration = Duration::from_secs(30);
 /// The round trip beyond which a publisher does not wait for the leader.

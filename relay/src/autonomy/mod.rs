@@ -184,10 +184,18 @@ impl Autonomy {
         self.edge.take_overruled(room, stream, generation)
     }
 
-    /// Refuses a room that no controller has sent, and whose settings are out of reach or too old.
-    pub fn check_room(&mut self, now: Now, room: &RoomName) -> Result<(), String> {
+    /// Fails for a room that no controller has sent, and whose settings are out of reach or too old.
+    pub fn check_snapshot(&mut self, now: Now, room: &RoomName) -> Result<(), String> {
         self.cx.now = now;
-        self.edge.check_room(&self.cx, room)
+        self.edge.check_snapshot(&self.cx, room)
+    }
+
+    /// Refuses such a room once no controller's answer is expected.
+    pub fn check_room(&mut self, now: Now, room: &RoomName) -> Result<(), String> {
+        match self.cx.contact.is_cut_off(now.time) {
+            true => self.check_snapshot(now, room),
+            false => Ok(()),
+        }
     }
 
     /// At a relay: whether an edge's unsigned ticket has the terms that the snapshot has for the room.

@@ -21,8 +21,9 @@ use prost::Message;
 use super::{context::Context, io::Output};
 use crate::rooms;
 
-/// The rooms of one edge, and of a tenant's edge. Further ones get no answer, and need a controller.
+/// The rooms of one edge. Further ones get no answer, and need a controller.
 const MAX_ROOMS: usize = 65_536;
+/// The same for a tenant's edge.
 const MAX_TENANT_EDGE_ROOMS: usize = 1_024;
 /// The size of a registration: some hundred streams. A larger one is ignored.
 const MAX_REGISTRATION: usize = 64 << 10;

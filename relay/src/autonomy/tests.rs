@@ -286,6 +286,19 @@ fn a_class_starts_reconnects_and_is_recorded_later() {
 }
 
 #[test]
+fn a_tentative_publisher_yields_only_after_its_answer() {
+    let mut country = Country::with_leader(300);
+    let (first, watch) = (country.publish(A, "teacher"), country.watch(A, "t/math"));
+    country.wait(1);
+    assert!(country.claim(B, "t/math", "teacher").is_none());
+    let second = Generation(country.grant(B).generation);
+    assert!(second > first);
+    assert_eq!(live(&watch), Some(first));
+    country.grant(A);
+    assert_eq!(live(&watch), Some(second));
+}
+
+#[test]
 fn unknown_or_old_settings_admit_nobody() {
     let mut country = Country::cut_off();
     for (name, after_s, why) in [

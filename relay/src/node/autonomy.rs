@@ -90,7 +90,14 @@ impl Handle {
             .view(|core, _| core.should_wait_for_controller())
     }
 
-    /// Refuses a room that no controller has sent, and whose settings are out of reach or too old.
+    /// Fails for a room that no controller has sent, and whose settings are out of reach or too old.
+    pub fn check_snapshot(&self, room: &RoomName) -> Result<(), String> {
+        self.shared
+            .autonomy
+            .view(|core, now| core.check_snapshot(now, room))
+    }
+
+    /// Refuses such a room once no controller's answer is expected.
     pub fn check_room(&self, room: &RoomName) -> Result<(), String> {
         self.shared
             .autonomy

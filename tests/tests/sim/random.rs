@@ -133,6 +133,15 @@ fn classes_start_without_a_controller() {
     seeds(Size::School, SCHOOL_SEEDS);
 }
 
+/// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372), and a
+/// stream abroad that outlasts a later one (306).
+#[test]
+fn classes_continue_through_rare_orders_of_faults() {
+    for seed in share([161, 166, 281, 286, 306, 372]) {
+        one(seed, Size::School);
+    }
+}
+
 #[test]
 fn admissions_stop_when_a_partition_outlasts_the_snapshot() {
     let max_age = Duration::from_secs(asked("SIM_PARTITION_S").unwrap_or(240));

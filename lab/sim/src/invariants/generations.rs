@@ -62,7 +62,21 @@ impl World {
             let may_be_granted = !other.live
                 && own.since < other.asked + TENTATIVE_FOR
                 && other.since <= other.asked;
-            other.generation > own.generation || (is_recent && may_hold) || may_be_granted
+            // It has put a live publisher's claim above this one, and that answer is on the way.
+            let is_raised = other.live
+                && self.nodes[own.edge]
+                    .rooms
+                    .get(&own.room)
+                    .is_some_and(|room| {
+                        room.streams.iter().any(|it| {
+                            it.generation > own.generation.0
+                                && it.origin == self.layout.name(other.edge).as_str()
+                        })
+                    });
+            other.generation > own.generation
+                || is_raised
+                || (is_recent && may_hold)
+                || may_be_granted
         };
         holds!(
             Invariant::ClassContinues,

@@ -93,21 +93,23 @@ impl Candidates {
         relays
     }
 
-    /// The registry at which a room's edges in all countries meet.
+    /// The registries at which a room's edges in all countries meet. They are in different countries, because one of the edges
+    /// may not know or reach the first.
     pub fn wide(
         &self,
         cx: &Context,
         room: &RoomName,
         terms: &Terms,
         reached: &BTreeSet<NodeId>,
-    ) -> Option<NodeId> {
+    ) -> Vec<NodeId> {
         let relays = self
             .wide
             .iter()
             .filter(|relay| reached.contains(*relay) && is_allowed(cx, terms, relay));
-        relays
-            .min_by_key(|relay| rank(&room.to_string(), relay))
-            .cloned()
+        let (mut relays, mut countries) = (Vec::from_iter(relays), BTreeSet::new());
+        relays.sort_by_cached_key(|relay| rank(&room.to_string(), relay));
+        relays.retain(|relay| countries.insert(cx.country(relay)));
+        relays.into_iter().take(COPIES).cloned().collect()
     }
 
     /// The paths of the call to a registry. It carries rooms of every residency, so it crosses no third country.

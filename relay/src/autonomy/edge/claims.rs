@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     autonomy::{
+        contact::CUT_OFF_AFTER,
         context::Context,
         io::{Claimant, Output},
     },
@@ -255,12 +256,15 @@ impl Claims {
 
     /// Settles the tentative claims when no answer is expected any more, unless another identity has been found to hold the stream.
     pub fn settle(&mut self, cx: &Context, room: &mut Room) {
-        let is_due = cx.contact.is_cut_off(cx.now.time) && !room.awaits_wide;
-        while let Some((&id, held)) = self
-            .by_id
-            .iter_mut()
-            .find(|(_, held)| is_due && held.stage == Stage::Started && !held.stream.is_settled)
-        {
+        let (now, awaits_wide) = (cx.now.time, room.awaits_wide);
+        // A controller that cannot decide counts as none.
+        let is_due = |held: &Held| {
+            let has_failed = held.failure.is_some() && held.since + CUT_OFF_AFTER <= now;
+            (cx.contact.is_cut_off(now) || has_failed) && !awaits_wide
+        };
+        while let Some((&id, held)) = self.by_id.iter_mut().find(|(_, held)| {
+            is_due(held) && held.stage == Stage::Started && !held.stream.is_settled
+        }) {
             let own = &held.stream;
             let holder = room.streams().find(|(_, it)| {
                 it.is_settled && it.stream == own.stream && it.publisher != own.publisher
@@ -338,6 +342,17 @@ impl Claims {
             .iter()
             .filter(move |(_, (id, _))| has_started(id))
             .map(|(stream, _)| stream)
+    }
+
+    /// The tentative ones among them.
+    pub fn undecided(&self) -> impl Iterator<Item = &RegisteredStream> {
+        let all = self
+            .in_flight
+            .values()
+            .filter_map(|(id, _)| self.by_id.get(id));
+        all.filter(|held| held.stage == Stage::Started)
+            .map(|held| &held.stream)
+            .filter(|stream| !stream.is_settled)
     }
 
     pub fn recorded(&self) -> impl Iterator<Item = HeldStream> {

@@ -174,12 +174,9 @@ impl Edge {
         self.claims.values().map(Claims::count_unrecorded).sum()
     }
 
-    /// See [`Autonomy::check_room`](super::Autonomy::check_room).
-    pub fn check_room(&self, cx: &Context, name: &RoomName) -> Result<(), String> {
-        if !cx.snapshot.is_on()
-            || !cx.contact.is_cut_off(cx.now.time)
-            || self.watched.sent(name).is_some()
-        {
+    /// See [`Autonomy::check_snapshot`](super::Autonomy::check_snapshot).
+    pub fn check_snapshot(&self, cx: &Context, name: &RoomName) -> Result<(), String> {
+        if !cx.snapshot.is_on() || self.watched.sent(name).is_some() {
             return Ok(());
         }
         let checked = self.rooms.get(name).and_then(|room| room.check(cx, None));
@@ -226,7 +223,7 @@ impl Edge {
                 let wide = self
                     .candidates
                     .wide(cx, name, &self.terms(name), &self.reached);
-                room.update_settings(cx, &registries, wide);
+                room.update_settings(cx, &registries, &wide);
                 self.update_state(cx, name, &mut room, &mut claims);
                 if self.watched.get(name).is_some() {
                     registries.extend(self.candidates.wide(
@@ -285,6 +282,10 @@ impl Edge {
         overlay.proposed = claims
             .proposed()
             .map(|stream| (cx.me.to_string(), stream.to_string()))
+            .collect();
+        overlay.undecided = claims
+            .undecided()
+            .map(|it| (it.stream.clone(), it.generation))
             .collect();
         let policy = self.watched.policy(name);
         if self.watched.set_overlay(name, overlay) {

@@ -24,7 +24,7 @@ pub(super) struct Room {
     pub own: Registration,
     /// Where, with the last answer.
     pub registries: BTreeMap<NodeId, Option<Answer>>,
-    /// The registry that knows its streams abroad has yet to answer.
+    /// A registry that knows its streams abroad has yet to answer.
     pub awaits_wide: bool,
     /// See [`Overlay::overruled`].
     pub overruled: u64,
@@ -87,7 +87,7 @@ impl Room {
     }
 
     /// Takes the newest settings, once all of the `near` registries have answered.
-    pub fn update_settings(&mut self, cx: &Context, near: &[NodeId], wide: Option<NodeId>) {
+    pub fn update_settings(&mut self, cx: &Context, near: &[NodeId], wide: &[NodeId]) {
         let now = cx.now.time;
         let is_overdue = self.since + PATIENCE <= now;
         let answers = near
@@ -124,7 +124,9 @@ impl Room {
         self.is_shown |=
             self.check(cx, None) == Some(Ok(())) && (is_overdue || self.skips_controller(cx));
         self.awaits_wide = !is_overdue
-            && wide.is_some_and(|wide| self.registries.get(&wide).is_none_or(Option::is_none));
+            && wide
+                .iter()
+                .any(|wide| self.registries.get(wide).is_none_or(Option::is_none));
         self.is_complete |= self.is_shown && !self.awaits_wide && cx.contact.is_cut_off(now);
     }
 
@@ -324,7 +326,13 @@ impl Room {
         let listed = sent
             .iter()
             .filter(|_| is_outdated)
-            .flat_map(|sent| &sent.streams);
+            .flat_map(|sent| &sent.streams)
+            // A stream abroad may have outlasted a later one that it never learned of.
+            .filter(|it| {
+                !cx.contact.is_confirmed
+                    || self.history(&it.stream).ended == it.generation
+                    || it.origin.parse().is_ok_and(|edge| cx.is_domestic(&edge))
+            });
         let own = cx
             .actions
             .of(name)
@@ -346,6 +354,7 @@ impl Room {
             is_partial: !self.is_complete,
             streams,
             proposed: Default::default(),
+            undecided: Default::default(),
             ended: listed
                 .map(|it| (it.stream.clone(), self.history(&it.stream).ended))
                 .collect(),

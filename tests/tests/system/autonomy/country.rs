@@ -4,7 +4,7 @@ use std::{cell::Cell, collections::BTreeMap, sync::Arc, time::Instant};
 
 use axum::{Router, routing::post};
 use futures_util::future::join_all;
-use longspan_tests::{etcd::Etcd, eventually};
+use longspan_tests::{etcd::Etcd, eventually, http};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -54,6 +54,11 @@ impl Country {
         country
             .backbone
             .run_line("recording policy --tenant north --auto on");
+        for command in ["room create abroad", "participant ban abroad max --ttl 24h"] {
+            country
+                .backbone
+                .run_line(&format!("{command} --tenant north"));
+        }
         country.receive_webhooks().await;
         country
     }
@@ -84,7 +89,7 @@ impl Country {
         all
     }
 
-    /// Returns when the nodes have noticed.
+    /// Returns when the nodes have noticed. Before that, a user tries a room whose bans are abroad.
     pub async fn close_border(&self) {
         eventually("the rooms' groups have formed", async || {
             let groups = self.backbone.api("/api/v1/groups").await;
@@ -93,6 +98,13 @@ impl Country {
         .await;
         self.set_border("cut");
         self.is_cut_off.set(true);
+        let url = format!(
+            "{}/live/abroad/teacher.flv?token={}",
+            self.sites()[0].http,
+            self.school.teacher("abroad", "max")
+        );
+        let refusal = http::get(&url).await.unwrap().text().into_owned();
+        assert!(refusal.contains("only other countries"), "{refusal}");
         eventually("no node has a controller", async || {
             self.statuses()
                 .await

@@ -74,6 +74,8 @@ impl<'a> Comparison<'a> {
             self.usage("the room's bytes", held, row.unwrap_or_default());
         }
         self.subject = "all";
+        let refused = self.get("/classes?tenant=north&room=abroad").await;
+        self.fields("the refused user", &refused, json!({"classes": []}));
         let tenant = self.get("/usage?tenant=north&from_ms=0").await;
         let bytes = items(&rooms["rows"])
             .iter()
