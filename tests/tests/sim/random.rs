@@ -134,10 +134,10 @@ fn classes_start_without_a_controller() {
 }
 
 /// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372), and a
-/// stream abroad that outlasts a later one (306).
+/// stream abroad that outlasts a later one (306) or only seems to (258).
 #[test]
 fn classes_continue_through_rare_orders_of_faults() {
-    for seed in share([161, 166, 281, 286, 306, 372]) {
+    for seed in share([161, 166, 258, 281, 286, 306, 372]) {
         one(seed, Size::School);
     }
 }

@@ -327,10 +327,12 @@ impl Room {
             .iter()
             .filter(|_| is_outdated)
             .flat_map(|sent| &sent.streams)
-            // A stream abroad may have outlasted a later one that it never learned of.
+            // A stream abroad may have outlasted a later one that has ended, without learning of it.
             .filter(|it| {
+                let known = self.history(&it.stream);
                 !cx.contact.is_confirmed
-                    || self.history(&it.stream).ended == it.generation
+                    || known.ended < known.published.0
+                    || known.ended == it.generation
                     || it.origin.parse().is_ok_and(|edge| cx.is_domestic(&edge))
             });
         let own = cx
