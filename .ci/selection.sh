@@ -17,7 +17,7 @@ inputs() {
     playbooks) printf '%s\n' ansible/* packaging dev/{ansible,package,test-deploy} tests/deploy | grep -vx ansible/examples ;;
     features) printf '%s\n' Cargo.toml lab/bench dev/lint && git grep -l 'feature = "' -- '*.rs' ;;
     instructions) printf '%s\n' {proto,relay,topology}/src relay/examples Cargo.toml dev/instructions tests/instructions.txt ;;
-    clients/livekit) printf '%s\n' edge/{livekit,rooms,webrtc} controller/platform/src/room_service.rs ;;
+    clients/livekit) printf '%s\n' edge/{livekit,rooms,webrtc} controller/platform/src/{agents,room_service*,recordings/egress} ;;
     clients/networks) printf '%s\n' edge/tracker controller/routing controller/src/grpc/confinement tests/last-mile ;;
     clients/pages) printf '%s\n' web/src web/client/src ;;
     clients/players) printf '%s\n' edge/{media,recording,rtmp} tests/players ;;

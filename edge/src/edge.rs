@@ -130,8 +130,13 @@ impl Edge {
             .and_then(|server| Turn::new(server, &http_url, limits.turn));
         let external = external_ice;
         let ice = Arc::new(IceServers { turn, external });
-        let livekit = longspan_livekit::Service::new(streams.clone(), webrtc.clone(), ice.clone());
         let messages = Messages::new(rooms.clone(), limits.messages, events_dir);
+        let livekit = longspan_livekit::Service::new(
+            streams.clone(),
+            webrtc.clone(),
+            ice.clone(),
+            messages.clone(),
+        );
         // Before the recorder, which answers for all jobs that are left.
         longspan_rtmp::serve_restreams(&streams);
         let ffmpeg = transcoding.ffmpeg.clone();

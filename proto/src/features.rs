@@ -188,6 +188,13 @@ pub const LATE_VISITS: Feature = Feature {
     concerns_relays: true,
 };
 
+/// LiveKit's agents, Egress, end-to-end encryption and rooms' timeouts, and the events of its tracks.
+pub const LIVEKIT_APPS: Feature = Feature {
+    bit: 1 << 25,
+    name: "livekit_apps",
+    concerns_relays: true,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -215,6 +222,7 @@ pub const SUPPORTED: &[Feature] = &[
     SAFEGUARDS,
     AUTONOMY,
     LATE_VISITS,
+    LIVEKIT_APPS,
 ];
 
 /// The bits that this release announces in a link's hello.
@@ -257,6 +265,7 @@ mod tests {
         ("0.4", 0x7f_ffff, 0xf),
         ("0.5", 0xff_ffff, 0xf),
         ("0.6", 0x1ff_ffff, 0xf),
+        ("0.7", 0x3ff_ffff, 0xf),
     ];
 
     #[test]

@@ -1,6 +1,6 @@
 //! Types and formats that all crates share, without I/O.
 //!
-//! * [`ids`]: identifiers of nodes, rooms, tracks and positions.
+//! * [`ids`]: identifiers of nodes, rooms, tracks and positions; [`room_title`]: rooms that any text names.
 //! * [`join_token`]: with which a machine joins a backbone.
 //! * [`stream_key`]: with which an encoder publishes; [`user_token`]: the times in a user's token.
 //! * [`wire`]: the binary format between nodes; `proto/WIRE.md` is normative.
@@ -32,6 +32,7 @@ pub mod join_token;
 pub mod livekit;
 pub mod own_stream;
 pub mod pace;
+pub mod room_title;
 pub mod share;
 pub mod snapshot;
 pub mod stream_key;

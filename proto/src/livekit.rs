@@ -11,3 +11,6 @@ pub fn room_sid(tenant: &str, room: &str) -> String {
 pub fn sid(prefix: &str, name: &str) -> String {
     format!("{prefix}_{:016x}", fnv1a(FNV_OFFSET, name.bytes()))
 }
+
+/// Precedes a track's ID in the `stream` of its events. No user's stream begins with it.
+pub const TRACK_PREFIX: char = '@';

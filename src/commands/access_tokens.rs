@@ -51,7 +51,7 @@ pub struct Options {
 }
 
 pub fn run(options: &Options, context: &Context) -> Outcome {
-    Room::new(&options.room).map_err(Failure::usage)?;
+    Room::titled(&options.room).map_err(Failure::usage)?;
     if let Some(tenant) = &options.tenant {
         Tenant::new(tenant).map_err(Failure::usage)?;
     }

@@ -88,11 +88,14 @@ pub fn with_query(path: &str, parameters: &[(&str, Option<&str>)]) -> String {
     }
 }
 
-/// Like `Api::send`, but keeps a `start_empty` that is false: it differs from one that is not set.
+/// Like `Api::send`, but keeps a setting that is false: it differs from one that is not set.
 pub async fn send_settings(context: &Context, path: &str, body: &impl Serialize) -> Outcome<Value> {
     let mut body = serde_json::json!(body);
     if let Value::Object(fields) = &mut body {
-        fields.retain(|name, value| !value.is_null() && (*value != false || name == "start_empty"));
+        fields.retain(|name, value| {
+            !value.is_null()
+                && (*value != false || name == "start_empty" || name.starts_with("livekit_"))
+        });
     }
     context.api()?.post(path, &body).await
 }

@@ -61,6 +61,12 @@ pub struct Settings {
     /// Create its rooms without the messages and state of earlier classes
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     start_empty: Option<bool>,
+    /// Let LiveKit's sessions continue after their tokens have expired; on for a new tenant
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    livekit_refresh: Option<bool>,
+    /// Share the public chat and transcriptions of LiveKit's clients with the classroom, which stores them; on for a new tenant
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    livekit_chat: Option<bool>,
     /// The region that gets the message logs of its rooms, so that they work while it is cut off; "" removes it
     #[arg(long, value_name = "REGION")]
     home: Option<String>,
@@ -108,6 +114,8 @@ impl Settings {
             }),
             policy: self.policy.settings(),
             start_empty: self.start_empty,
+            livekit_refresh: self.livekit_refresh,
+            livekit_chat: self.livekit_chat,
             home: self.home,
             reason: self.audit.reason,
             owner: self.audit.owner.name(),
@@ -141,7 +149,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             };
             let sets = body.quotas.is_some()
                 || body.policy.is_some()
-                || body.start_empty.is_some()
+                || [body.start_empty, body.livekit_refresh, body.livekit_chat] != [None; 3]
                 || body.home.is_some();
             if !sets && body.unlimited.is_none() && !reset_policy {
                 return Err(Failure::usage(
@@ -190,6 +198,8 @@ fn show(tenant: Tenant) -> String {
         "Created" => (tenant.created_ms > 0).then(|| output::utc_time(tenant.created_ms)),
         "Home" => tenant.home,
         "Start empty" => tenant.start_empty,
+        "LiveKit refresh" => tenant.livekit_refresh,
+        "LiveKit chat" => tenant.livekit_chat,
         "Paths" => paths_text(policy),
         "Retained messages" => retention.messages,
         "Retained bytes" => retention.bytes.map(output::short_size),

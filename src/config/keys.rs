@@ -206,6 +206,7 @@ pub const KEYS: &[Key] = &[
     key("controller.encryption_key", Kind::Path, CONTROLLER, "File with a secret that can decrypt the secrets in the store. The admin token, tls.ca_key, tls.key and ticket_secret can, too; set it if all of them may change at once"),
     key("controller.outbound_allow", Kind::Texts, CONTROLLER, "Where tenants' webhooks, JWKS URLs and restreams may lead: public (all but loopback, link-local and private addresses), CIDR blocks and host names. Shared by all controllers. Default: public"),
     key("controller.large_backbone", Kind::Number, CONTROLLER, "Number of nodes from which an edge gets only the nodes and routes that it needs; 0: always. Use the same value on all controllers").or("256"),
+    key("controller.new_default_tenant", Kind::Flag, CONTROLLER, "The tenant default begins with the settings of a new tenant, unless it was ever changed; `longspan init` sets this").or("false"),
     key("controller.snapshot_max_age", Kind::Text, CONTROLLER, "How long nodes without a controller admit new users and publishers by what they last knew, such as 30m or 24h; 0s: they do not. Use the same value on all controllers").or("24h"),
     key("controller.retention_hold_hours", Kind::Number, CONTROLLER, "How long a forward step of the clock must last before recordings and history are deleted by the new time. Shared by all controllers. Default: 24"),
     key("store.kind", Kind::Text, CONTROLLER, "Store backend: embedded (single controller) or etcd").required(),

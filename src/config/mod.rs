@@ -254,6 +254,8 @@ pub struct ControllerNode {
     pub large_backbone: Option<f64>,
     /// How long nodes start classes without a controller.
     pub snapshot_max_age: Option<String>,
+    /// The tenant `default` begins with the settings of a new tenant.
+    pub new_default_tenant: Option<bool>,
 }
 
 /// `[store]`

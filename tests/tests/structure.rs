@@ -142,6 +142,7 @@ fn crates_point_only_where_the_architecture_says() {
             "livekit",
             vec![
                 "clock", "proto", "relay", "media", "access", "rooms", "streams", "webrtc",
+                "messages",
             ],
         ),
         (
@@ -457,6 +458,8 @@ const PURE: &[&str] = &[
     "edge/livekit/src/data.rs",
     "edge/livekit/src/dynacast.rs",
     "edge/livekit/src/join.rs",
+    "edge/livekit/src/jobs.rs",
+    "edge/livekit/src/texts.rs",
     "edge/livekit/src/participant.rs",
     "edge/livekit/src/publications.rs",
     "edge/livekit/src/view.rs",

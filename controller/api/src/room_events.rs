@@ -17,6 +17,10 @@ string_enum! {
         StreamStarted = "stream.started",
         /// A stream lost its last publisher.
         StreamEnded = "stream.ended",
+        /// A LiveKit client has published a track of a stream.
+        TrackPublished = "track.published",
+        /// That track has ended.
+        TrackUnpublished = "track.unpublished",
         /// An identity's first session began.
         ParticipantJoined = "participant.joined",
         /// An identity's last session ended.
@@ -100,6 +104,9 @@ pub struct RoomEventData {
     /// The restream's ID. Only in its events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restream: Option<String>,
+    /// What only LiveKit's webhooks get of it: a part of their `WebhookEvent`.
+    #[serde(skip)]
+    pub livekit: Vec<u8>,
 }
 
 /// One page of a room's events, the oldest first.

@@ -19,6 +19,12 @@ pub struct Tenant {
     /// Whether its rooms are created without the messages and state of earlier classes.
     #[serde(default)]
     pub start_empty: bool,
+    /// Whether LiveKit's sessions continue after their tokens have expired.
+    #[serde(default)]
+    pub livekit_refresh: bool,
+    /// Whether LiveKit's clients share public chat and captions with their rooms' messages, which are stored.
+    #[serde(default)]
+    pub livekit_chat: bool,
     /// The home region of its rooms. Omitted if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
@@ -92,6 +98,12 @@ pub struct TenantRequest {
     /// The default of `start_empty` when its rooms are created. A new tenant has `false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_empty: Option<bool>,
+    /// Whether LiveKit's sessions continue after their tokens have expired. A new tenant has `true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub livekit_refresh: Option<bool>,
+    /// Whether LiveKit's clients share public chat and captions with their rooms' messages, which are stored. A new tenant has `true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub livekit_chat: Option<bool>,
     /// The region that gets the message logs of its rooms. Existing logs stay where they are. Empty removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,

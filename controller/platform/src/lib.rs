@@ -16,6 +16,7 @@
 //! * [`SharedSettings`]: what controllers must agree on; [`retention_clock`]: the time by which data is deleted.
 
 pub mod actions;
+pub mod agents;
 pub mod api_tokens;
 pub mod backbone;
 pub mod cdns;

@@ -195,6 +195,9 @@ impl Participants {
             reports.extend(self.reports(edges.collect()).await);
             let all = totals(reports.values().flat_map(|usage| &usage.rooms));
             empty_since = self.end_empty_rooms(rooms, &all, &empty_since).await;
+            if let Err(why) = self.rooms.end_unjoined().await {
+                tracing::debug!(%why, "cannot end the rooms that nobody has joined");
+            }
         }
     }
 
@@ -224,8 +227,11 @@ impl Participants {
             } else if is_empty && control.started_ms > 0 {
                 let since = before.get(&name).copied().unwrap_or_else(Instant::now);
                 let author = self.cx.author("it was empty");
+                let closed_for = control
+                    .end_unjoined_ms
+                    .map_or(CLOSED_FOR, |_| Duration::ZERO);
                 if since.elapsed() < limit
-                    || self.rooms.end(&name, CLOSED_FOR, &author).await.is_err()
+                    || self.rooms.end(&name, closed_for, &author).await.is_err()
                 {
                     empty_since.insert(name, since);
                 }

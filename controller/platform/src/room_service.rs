@@ -1,5 +1,8 @@
-//! The controller's part of LiveKit's server API: it authorizes and audits every call, and performs those about rooms.
-//! The edge that received a call performs those about participants.
+//! The controller's part of LiveKit's server API: it authorizes and audits every call, and performs those about rooms,
+//! agents and Egress. The edge that received a call performs those about participants.
+
+mod dispatches;
+mod settings;
 
 use std::time::{Duration, Instant};
 
@@ -8,17 +11,16 @@ use longspan_clock::unix_ms;
 use longspan_core::state::{controls::resource::Control, query};
 use longspan_proto::{
     control::{ListedRoom, RoomServiceReply, RoomServiceRequest},
-    ids::{RoomName, Tenant},
+    features::LIVEKIT_APPS,
+    ids::{Room, RoomName, Tenant},
     user_token::{LEEWAY, issued_ms},
 };
 use longspan_store::{Author, Resource};
+use prost::Message;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{
-    Error, Services,
-    rooms::{MAX_METADATA, Settings},
-};
+use crate::{Error, Services};
 
 /// Each call writes an audit record.
 // limit: calls per second to LiveKit's server API | tenant | `resource_exhausted` after a burst of ten seconds' worth
@@ -66,6 +68,7 @@ struct Grants {
     room_create: Option<bool>,
     room_list: Option<bool>,
     room_admin: Option<bool>,
+    room_record: Option<bool>,
 }
 
 impl Grants {
@@ -74,6 +77,9 @@ impl Grants {
         let (name, is_given) = match request.method.as_str() {
             "CreateRoom" | "DeleteRoom" => ("roomCreate", self.room_create),
             "ListRooms" => ("roomList", self.room_list),
+            "StartRoomCompositeEgress" | "StopEgress" | "ListEgress" => {
+                ("roomRecord", self.room_record)
+            }
             _ => (
                 "roomAdmin for this room",
                 self.room_admin.filter(|_| is_for_room()),
@@ -124,11 +130,22 @@ impl Services {
         confined: Option<&str>,
     ) -> RoomServiceReply {
         let served = async {
+            if request.method == "OpenRoom" {
+                self.open_room(request, confined).await?;
+                return Ok(RoomServiceReply::default());
+            }
             let caller = self.authorize_call(request, confined).await?;
             self.check_user(request, &caller).await?;
             let author = caller.author(&request.method);
+            let body = self
+                .perform_passed(request, &caller.tenant, &author)
+                .await?;
             Ok(RoomServiceReply {
-                rooms: self.perform_call(request, &caller.tenant, &author).await?,
+                rooms: match body {
+                    None => self.perform_call(request, &caller.tenant, &author).await?,
+                    Some(_) => Vec::new(),
+                },
+                body: body.map(Into::into),
                 key: caller.key,
                 tenant: caller.tenant.to_string(),
                 user: caller.user,
@@ -210,7 +227,7 @@ impl Services {
             .rooms
             .first()
             .filter(|_| request.method != "ListRooms");
-        let Some(Ok(room)) = room.map(|room| room.parse()) else {
+        let Some(Ok(room)) = room.map(|room| Room::titled(room)) else {
             return Ok(());
         };
         let tenant = caller.tenant.clone();
@@ -227,6 +244,64 @@ impl Services {
         Err(Refusal("permission_denied", why.into()))
     }
 
+    /// The response to a call of `Egress` or `AgentDispatchService`; none for another.
+    async fn perform_passed(
+        &self,
+        request: &RoomServiceRequest,
+        tenant: &Tenant,
+        author: &Author,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let (room, recordings) = (|| room_of(request, tenant), &self.recordings);
+        Ok(Some(match request.method.as_str() {
+            "StartRoomCompositeEgress" => {
+                self.require_apps().await?;
+                recordings
+                    .start_egress(&room()?, body(request)?, author)
+                    .await?
+                    .encode_to_vec()
+            }
+            "StopEgress" => recordings
+                .stop_egress(tenant, body(request)?, author)
+                .await?
+                .encode_to_vec(),
+            "ListEgress" => {
+                self.audit_call(tenant, tenant.to_string(), author).await?;
+                recordings
+                    .list_egress(tenant, body(request)?)
+                    .await?
+                    .encode_to_vec()
+            }
+            "CreateDispatch" => self
+                .create_dispatch(&room()?, body(request)?, author)
+                .await?
+                .encode_to_vec(),
+            "DeleteDispatch" => self
+                .delete_dispatch(&room()?, body(request)?, author)
+                .await?
+                .encode_to_vec(),
+            "ListDispatch" => self
+                .list_dispatches(&room()?, body(request)?, author)
+                .await?
+                .encode_to_vec(),
+            _ => return Ok(None),
+        }))
+    }
+
+    /// An older controller would drop what is stored for this feature.
+    async fn require_apps(&self) -> Result<(), Error> {
+        match self
+            .cx
+            .backbone
+            .inspect(|state| query::all_have(state, LIVEKIT_APPS))
+            .await?
+        {
+            true => Ok(()),
+            false => Err(Error::Unavailable(
+                "this is off until all nodes are upgraded; see longspan status".into(),
+            )),
+        }
+    }
+
     async fn perform_call(
         &self,
         request: &RoomServiceRequest,
@@ -237,11 +312,7 @@ impl Services {
             self.audit_call(tenant, tenant.to_string(), author).await?;
             return self.list_rooms(tenant, &request.rooms, COUNT_LAG_MS).await;
         }
-        let name = request.rooms.first().map_or("", String::as_str).parse();
-        let room = RoomName {
-            tenant: tenant.clone(),
-            room: name.map_err(|why| Error::Invalid(format!("{why}")))?,
-        };
+        let room = room_of(request, tenant)?;
         let is_known = self.listed_room(&room).await?.is_some();
         match request.method.as_str() {
             "CreateRoom" => {
@@ -280,39 +351,6 @@ impl Services {
         audited.await
     }
 
-    /// Creates a room. One that is created keeps the settings that the request lacks.
-    async fn set_room(
-        &self,
-        room: &RoomName,
-        request: &RoomServiceRequest,
-        author: &Author,
-    ) -> Result<(), Error> {
-        if let Some(len) = request
-            .metadata
-            .as_ref()
-            .map(String::len)
-            .filter(|len| *len > MAX_METADATA)
-        {
-            return Err(Error::Invalid(format!(
-                "the metadata has {len} bytes; the limit is {MAX_METADATA}"
-            )));
-        }
-        let before = self.rooms.control(room).await?;
-        let before = before
-            .filter(|control| control.is_created())
-            .unwrap_or_default();
-        let settings = Settings {
-            metadata: request.metadata.clone().or(before.metadata.clone()),
-            max_participants: request.max_participants.or(before.max_participants),
-            end_when_empty: before.end_when_empty_ms.map(Duration::from_millis),
-            starts_ms: before.starts_ms,
-            p2p: before.p2p,
-            home: before.home.clone(),
-            transcoding: before.transcoding.clone(),
-        };
-        self.rooms.create(room, settings, author).await.map(drop)
-    }
-
     async fn list_rooms(
         &self,
         tenant: &Tenant,
@@ -326,7 +364,7 @@ impl Services {
             .inspect(move |state| match names.is_empty() {
                 true => query::view_rooms_page(state, Some(&own), None, usize::MAX),
                 false => {
-                    let rooms = names.iter().filter_map(|name| name.parse().ok());
+                    let rooms = names.iter().filter_map(|name| Room::titled(name).ok());
                     let view = |room| {
                         query::view_room(
                             state,
@@ -361,10 +399,26 @@ impl Services {
 
     async fn listed_room(&self, room: &RoomName) -> Result<Option<ListedRoom>, Error> {
         Ok(self
-            .list_rooms(&room.tenant, &[room.room.to_string()], 0)
+            .list_rooms(
+                &room.tenant,
+                &[longspan_proto::room_title::title_of(&room.room)],
+                0,
+            )
             .await?
             .pop())
     }
+}
+
+fn room_of(request: &RoomServiceRequest, tenant: &Tenant) -> Result<RoomName, Error> {
+    let room = Room::titled(request.rooms.first().map_or("", String::as_str));
+    Ok(RoomName {
+        tenant: tenant.clone(),
+        room: room.map_err(|why| Error::Invalid(why.to_string()))?,
+    })
+}
+
+fn body<T: Message + Default>(request: &RoomServiceRequest) -> Result<T, Error> {
+    T::decode(&request.body[..]).map_err(|why| Error::Invalid(why.to_string()))
 }
 
 /// `None` unless the room is created, or is in use and has not ended within `hidden_ms`.
@@ -379,6 +433,8 @@ fn listed(view: longspan_api::Room, control: &Control, hidden_ms: u64) -> Option
         created_ms: view.created_ms,
         max_participants: view.settings.max_participants.unwrap_or(0),
         is_recorded: control.recording.is_some(),
+        empty_timeout_s: control.livekit_timeouts().0,
+        departure_timeout_s: control.livekit_timeouts().1,
         metadata: view.settings.metadata.unwrap_or_default(),
         room: view.room,
     })

@@ -109,6 +109,20 @@ pub(crate) fn off_stage(before: Permissions) -> Permissions {
     }
 }
 
+/// Creates a room without settings, unless it is created.
+fn open(control: &mut Control) {
+    if !control.is_created() {
+        *control = Control {
+            created_ms: unix_ms().max(control.ended_ms + 1),
+            ended_ms: control.ended_ms,
+            recording: control.recording.take(),
+            is_recording_interrupted: control.is_recording_interrupted,
+            ..Control::default()
+        };
+    }
+    control.used_ms = Some(unix_ms());
+}
+
 /// Adds or replaces a stopped stream.
 pub(crate) fn add_stop(control: &mut Control, stream: &Stream, stop: Stop) -> Result<(), Error> {
     let stopped = &mut control.stopped;
@@ -162,13 +176,9 @@ impl Rooms {
     ) -> Result<Applied, Error> {
         let created = self.confirmed(room, |tx| {
             let mut control = self.controls.get(tx, room)?.unwrap_or_default();
-            if !control.is_created() {
-                control.created_ms = unix_ms().max(control.ended_ms + 1);
-                (control.started_ms, control.closed_until_ms) = (0, 0);
-                control.stopped.clear();
-            }
+            open(&mut control);
+            control.end_unjoined_ms = None;
             control.metadata.clone_from(&settings.metadata);
-            control.used_ms = Some(unix_ms());
             control.p2p = settings.p2p;
             control.home.clone_from(&settings.home);
             control.transcoding.clone_from(&settings.transcoding);
@@ -182,6 +192,54 @@ impl Rooms {
             Ok(self.controls.put(tx, room, &control)?)
         });
         created.await
+    }
+
+    /// Changes some settings of a room, which is created if necessary. `change` learns whether it was.
+    pub(crate) async fn amend(
+        &self,
+        room: &RoomName,
+        author: &Author,
+        change: impl Fn(&mut Control, bool) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let amended = self.confirmed(room, |tx| {
+            let mut control = self.controls.get(tx, room)?.unwrap_or_default();
+            let is_new = !control.is_created();
+            open(&mut control);
+            change(&mut control, is_new)?;
+            tx.audit(author, Control::KIND, room, "created");
+            Ok(self.controls.put(tx, room, &control)?)
+        });
+        amended.await.map(drop)
+    }
+
+    /// Ends the rooms that nobody has joined in time.
+    pub(crate) async fn end_unjoined(&self) -> Result<(), Error> {
+        let is_due = |control: &Control| {
+            control
+                .unjoined_deadline()
+                .is_some_and(|at_ms| at_ms <= unix_ms())
+        };
+        let due = Vec::from_iter(
+            self.controls
+                .view()?
+                .find(Control::UNJOINED)
+                .filter(|(_, it)| is_due(it))
+                .map(|(room, _)| room.clone()),
+        );
+        for room in due.into_iter().take(BULK) {
+            let name = room.clone();
+            // A class may have begun behind a closed border.
+            let is_empty = self.cx.backbone.inspect(move |state| {
+                let room = query::room_activity(state, &name);
+                !(room.has_sessions || room.is_uncertain || room.is_unheard)
+                    && query::with_unseen_users(state, vec![name]).is_empty()
+            });
+            if is_empty.await? {
+                self.end(&room, Duration::ZERO, &self.cx.author("nobody has joined"))
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Closes all sessions of a room, and refuses new ones for a time.
@@ -199,6 +257,7 @@ impl Rooms {
                     control.ended_ms = now_ms.max(control.created_ms).max(control.ended_ms + 1);
                 }
                 control.closed_until_ms = now_ms + closed_for.as_millis() as u64;
+                control.dispatches.clear();
             })
         });
         ended.await

@@ -6,6 +6,7 @@ use longspan_store::Leader;
 
 use crate::{
     actions::Actions,
+    agents::Agents,
     api_tokens::ApiTokens,
     backbone::Backbone,
     cdns::Cdns,
@@ -44,6 +45,7 @@ pub struct Services {
     pub rooms: Rooms,
     pub participants: Participants,
     pub actions: Actions,
+    pub agents: Agents,
     pub cdns: Cdns,
     pub webhooks: Webhooks,
     pub classes: Classes,
@@ -82,6 +84,7 @@ impl Services {
         Services {
             participants: Participants::new(&cx, &rooms),
             actions: Actions::new(&cx, &tenants, &erasures, &rooms, &classes),
+            agents: Agents::new(&cx, keys.secrets()),
             cdns: Cdns::new(&cx, &tenants),
             logs: RoomLogs::new(&cx, &rooms, &webhooks, &classes, &erasures),
             decks: Decks(recordings.clone()),
@@ -125,6 +128,7 @@ impl Services {
         };
         tokio::join!(
             self.cx.leader.run(),
+            self.tenants.create_default(),
             self.keys.follow(),
             self.keys.follow_key_sets(),
             self.stream_keys.follow(),

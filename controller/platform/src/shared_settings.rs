@@ -16,6 +16,8 @@ use crate::{Error, outbound::AllowList};
 pub struct SharedSettings {
     /// `controller.outbound_allow`
     pub outbound_allow: Option<Vec<String>>,
+    /// `controller.new_default_tenant`
+    pub new_default_tenant: Option<bool>,
     /// `controller.retention_hold_hours`
     pub retention_hold_hours: Option<f64>,
     /// `tls.renew_expired_days`

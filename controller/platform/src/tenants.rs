@@ -20,6 +20,10 @@ pub struct Tenants {
 pub struct Settings {
     /// Whether its rooms are created without earlier messages and state.
     pub start_empty: Option<bool>,
+    /// Whether LiveKit's sessions continue after their tokens have expired.
+    pub livekit_refresh: Option<bool>,
+    /// Whether LiveKit's clients share public chat and captions with their rooms' messages, which are stored.
+    pub livekit_chat: Option<bool>,
     /// The home region of its rooms, or that it has none.
     pub home: Option<Option<Region>>,
     /// The default policy of its rooms.
@@ -50,6 +54,8 @@ fn view(tenant: &Tenant, stored: &resource::Tenant) -> api::Tenant {
         quotas: stored.quotas,
         policy: policy.map(Into::into),
         start_empty: stored.start_empty,
+        livekit_refresh: stored.livekit_refresh,
+        livekit_chat: stored.livekit_chat,
         home: stored.home.as_ref().map(Region::to_string),
         usage: None,
     }
@@ -77,6 +83,20 @@ impl Tenants {
             all.insert(at, view(&default, &Default::default()));
         }
         Ok(all)
+    }
+
+    /// Stores the `default` of a new backbone.
+    pub(crate) async fn create_default(&self) {
+        let name = Tenant::default_tenant();
+        let create = |tx: &mut Transaction| match self.tenants.get(tx, &name)? {
+            Some(_) => Ok(()),
+            None => Ok(self.tenants.put(tx, &name, &resource::Tenant::new(0))?),
+        };
+        while self.cx.settings.shared().new_default_tenant == Some(true)
+            && self.cx.change_state(create).await.is_err()
+        {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
     }
 
     /// Reports each change of a tenant.
@@ -129,6 +149,8 @@ impl Tenants {
         set_quotas: impl Fn(&mut Quotas),
         Settings {
             start_empty,
+            livekit_refresh,
+            livekit_chat,
             home,
             policy,
         }: Settings,
@@ -157,14 +179,13 @@ impl Tenants {
                 (Ok(_), true) => {
                     return Err(Error::Refused(format!("tenant {tenant} already exists")));
                 }
-                (Err(_), true) => resource::Tenant {
-                    created_ms: unix_ms(),
-                    ..resource::Tenant::default()
-                },
+                (Err(_), true) => resource::Tenant::new(unix_ms()),
                 (before, false) => before?,
             };
             set_quotas(&mut stored.quotas);
             stored.start_empty = start_empty.unwrap_or(stored.start_empty);
+            stored.livekit_refresh = livekit_refresh.unwrap_or(stored.livekit_refresh);
+            stored.livekit_chat = livekit_chat.unwrap_or(stored.livekit_chat);
             stored.home = home.clone().unwrap_or(stored.home);
             let was_locked = is_locked(&stored);
             stored.policy = new_policy.clone().or(stored.policy);

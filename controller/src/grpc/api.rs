@@ -29,7 +29,7 @@ const MAX_REPLY: usize = 3 << 20;
 pub type Replies = BoxStream<'static, Result<HttpReply, Status>>;
 
 /// The edge that a request names, if its certificate is that edge's and is not confined to a tenant.
-fn edge<T>(request: &Request<T>, name: &str) -> Result<NodeId, Status> {
+pub(super) fn edge<T>(request: &Request<T>, name: &str) -> Result<NodeId, Status> {
     let edge = NodeId::new(name).map_err(|why| rejected("bad_message", &why.to_string()))?;
     let certificates = request.peer_certs();
     certificate::check(certificates.as_deref().map(Vec::as_slice), &edge, None)?;

@@ -27,8 +27,8 @@ use longspan_core::parse;
 use longspan_proto::{
     LEADER_METADATA, RETRY_METADATA,
     control::{
-        ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest, Done,
-        FindRecordingsRequest, FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring,
+        AgentJobs, AgentWorker, ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest,
+        Done, FindRecordingsRequest, FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring,
         PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, Role,
         RoomActions, RoomServiceReply, RoomServiceRequest, StreamKeyReply, StreamKeyRequest,
         ToNode, TranscodesReply, TranscodesRequest, VerifyTokenReply, VerifyTokenRequest,
@@ -303,6 +303,15 @@ impl Nodes for Service {
         let tenant = certificate::tenant(&request)?;
         let reply = services.room_service(request.get_ref(), tenant.as_deref());
         Ok(Response::new(reply.await))
+    }
+
+    async fn agents(&self, request: Request<AgentWorker>) -> Result<Response<AgentJobs>, Status> {
+        let services = services(&self.handle)?;
+        api::edge(&request, &request.get_ref().edge)?;
+        let changes = services.agents.report(request.into_inner()).await;
+        changes
+            .map(Response::new)
+            .map_err(|why| Status::failed_precondition(why.to_string()))
     }
 
     async fn forward(

@@ -154,6 +154,8 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
                     set_quotas,
                     Settings {
                         start_empty: body.start_empty,
+                        livekit_refresh: body.livekit_refresh,
+                        livekit_chat: body.livekit_chat,
                         home,
                         policy,
                     },

@@ -16,12 +16,15 @@ mod keys;
 pub(crate) mod remote;
 mod server_api;
 
+pub use self::server_api::Worker;
+
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use jsonwebtoken::{Algorithm, Validation, dangerous, errors::ErrorKind};
 use longspan_proto::{
     control::Keyring,
     ids::{Room, RoomName, Tenant},
+    room_title::title_of,
     user_token::{LEEWAY, issued_ms},
 };
 use parking_lot::RwLock;
@@ -370,6 +373,7 @@ struct VideoGrants {
     hidden: Option<bool>,
     room_admin: serde_json::Value,
     room_create: serde_json::Value,
+    agent: serde_json::Value,
 }
 
 impl Auth {
@@ -466,7 +470,7 @@ impl Auth {
             return Err(forbidden("it has no grant video.roomJoin"));
         }
         match &video.room {
-            Some(granted) if granted == room.as_str() => {}
+            Some(granted) if *granted == title_of(room) => {}
             Some(granted) => {
                 return Err(Denied::Forbidden(format!("it is for the room {granted:?}")));
             }

@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    auth::{Access, Auth, Denied, Verb, remote::Verdicts},
+    auth::{Access, Auth, Denied, Verb, Worker, remote::Verdicts},
     controller::{self, Keys},
     saved_keys::{Saved, SavedKeys},
     stream_key,
@@ -238,6 +238,13 @@ impl Verifier {
     pub fn check_call(&self, token: &str, room: &Room, ends: bool) -> Result<Access, Denied> {
         self.update_keyring();
         self.auth.admit_call(token, room, ends, unix_seconds())
+    }
+
+    /// Checks the token of an agent's worker.
+    pub async fn check_worker(&self, token: &str) -> Result<Worker, Denied> {
+        self.await_first_keys(RECONNECT_WAIT).await;
+        self.update_keyring();
+        self.auth.admit_worker(token, unix_seconds())
     }
 
     /// Checks a stream key, and that it is for the stream that its publisher has `named`.

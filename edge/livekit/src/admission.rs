@@ -1,27 +1,36 @@
 //! Admits clients to their rooms, at this edge or at another.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
 use livekit_protocol::{
     DisconnectReason, RegionInfo, RegionSettings, leave_request::Action as Next,
 };
 use longspan_access::auth::Denied;
-use longspan_proto::ids::{NodeId, RoomName};
+use longspan_proto::{
+    control::RoomServiceRequest,
+    features::LIVEKIT_APPS,
+    ids::{NodeId, RoomName},
+};
 use longspan_relay::node::{NodeInfo, Verb};
-use longspan_rooms::{Permit, drain::alternatives::MAX_ALTERNATIVES};
+use longspan_rooms::{Permit, controller, drain::alternatives::MAX_ALTERNATIVES};
 use longspan_webrtc::Server;
+use prost::Message;
+use tokio::time::timeout;
 
 use crate::{
     Client, LIVEKIT, Refusal, Service,
     claims::{self, Ticket},
-    client::Application,
+    client::{Application, new_sid},
     exchange,
     join::Join,
     meeting::Mail,
     session::{self, Session},
     socket::{self, Socket},
 };
+
+/// How long a client waits until a controller has applied its token's settings.
+const OPENING: Duration = Duration::from_secs(2);
 
 impl Service {
     /// Serves the calls of other edges until this one stops.
@@ -107,6 +116,7 @@ impl Service {
         if !request.reconnect {
             self.streams.rooms.admission.admit(LIVEKIT)?;
             self.streams.admit_unless_saturated(&permit)?;
+            self.open_room(&permit, &application).await?;
             let session = Session::open(self, server, permit, application, client).await?;
             self.streams.tasks.spawn(session.run(own));
             return Ok(theirs);
@@ -125,6 +135,47 @@ impl Service {
             ))),
         }
         Ok(theirs)
+    }
+
+    /// Has the room created with the token's settings, unless it is created. Without a controller the client joins anyway.
+    async fn open_room(&self, permit: &Permit, application: &Application) -> Result<(), Refusal> {
+        let (node, name) = (&self.streams.node, &permit.access.room);
+        let is_open = self
+            .streams
+            .rooms
+            .get(name)?
+            .with_control(|it| it.empty_timeout_s > 0);
+        let config = application
+            .config
+            .as_ref()
+            .filter(|_| !is_open && application.has_apps && node.has_controller());
+        let Some(config) = config else { return Ok(()) };
+        let request = RoomServiceRequest {
+            method: "OpenRoom".to_owned(),
+            tenant: name.tenant.to_string(),
+            rooms: vec![name.room.to_string()],
+            identity: permit.access.identity.clone(),
+            body: config.encode_to_vec().into(),
+            ..RoomServiceRequest::default()
+        };
+        // The call continues when the client no longer waits for it.
+        let (node, room) = (node.clone(), name.clone());
+        let opened = tokio::spawn(async move {
+            let why = match controller::room_service(&node, request).await {
+                Ok(reply) if reply.error_code.is_empty() => return None,
+                Ok(reply) if reply.error_code == "invalid_argument" => return Some(reply.error),
+                Ok(reply) => reply.error,
+                Err(why) => why.to_string(),
+            };
+            tracing::warn!(%room, why, "a token's roomConfig is not applied");
+            None
+        });
+        match timeout(OPENING, opened).await {
+            Ok(Ok(Some(why))) => Err(Refusal::Invalid(format!(
+                "the token's roomConfig is refused: {why}"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Forwards a client whose session is at another edge, or a new one while this edge goes away.
@@ -179,12 +230,16 @@ impl Service {
                 ..Ticket::default()
             },
         };
-        let (room, profile) = claims::read(&ticket.token)?;
+        let (room, profile, config) = claims::read(&ticket.token)?;
         Ok(Application {
             join,
             ticket,
             room,
             profile,
+            config,
+            received: longspan_clock::unix_seconds(),
+            sid: new_sid("PA"),
+            has_apps: self.has(LIVEKIT_APPS),
         })
     }
 

@@ -120,7 +120,9 @@ impl Attachments {
         self.published.retain(|name, Task { sections: old, .. }| {
             let new = wanted.get(name).map(|publishing| &publishing.sections);
             new.is_some_and(|new| {
-                is_kept(&old.audio, &new.audio) && is_kept(&old.video, &new.video)
+                is_kept(&old.audio, &new.audio)
+                    && is_kept(&old.video, &new.video)
+                    && old.is_encrypted == new.is_encrypted
             })
         });
         for (name, publishing) in wanted {

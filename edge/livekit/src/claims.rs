@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use livekit_protocol::{TrackSource, participant_info::Kind};
+use livekit_protocol::{RoomConfiguration, TrackSource, participant_info::Kind};
 use longspan_access::auth::{Denied, MAX_TOKEN};
 use longspan_proto::ids::{NodeId, Room};
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ struct Claims {
     attributes: Option<HashMap<String, Option<String>>>,
     kind: Option<serde_json::Value>,
     video: Option<Grants>,
-    room_config: Option<RoomConfig>,
+    room_config: Option<serde_json::Value>,
 }
 
 #[derive(Deserialize, Default)]
@@ -28,12 +28,6 @@ struct Grants {
     can_subscribe: Option<bool>,
     can_update_own_metadata: Option<bool>,
     can_publish_sources: Option<Vec<String>>,
-}
-
-#[derive(Deserialize)]
-struct RoomConfig {
-    agents: Option<Vec<serde_json::Value>>,
-    egress: Option<serde_json::Value>,
 }
 
 /// What a client presents: its application's token, or a refreshed one, which is this in encrypted JSON.
@@ -49,19 +43,18 @@ pub(crate) struct Ticket {
     pub profile: Option<Profile>,
 }
 
-/// A token's room, and its profile without the name and `hidden`.
-pub(crate) fn read(token: &str) -> Result<(Room, Profile), Refusal> {
+/// A token's room, its profile without the name and `hidden`, and its settings for a new room.
+pub(crate) fn read(token: &str) -> Result<(Room, Profile, Option<RoomConfiguration>), Refusal> {
     if token.len() > MAX_TOKEN {
         return Err(Denied::Invalid(format!("it has more than {MAX_TOKEN} bytes")).into());
     }
     let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token)
         .map_err(|why| Denied::Invalid(format!("it cannot be parsed ({why})")))?;
-    let asks_for_more =
-        |it: RoomConfig| it.egress.is_some() || it.agents.is_some_and(|all| !all.is_empty());
-    if claims.room_config.is_some_and(asks_for_more) {
-        let why = "the token's roomConfig asks for agent dispatch or Egress, which Longspan does not support";
-        return Err(Refusal::Invalid(why.to_owned()));
-    }
+    let config = claims
+        .room_config
+        .map(read_config)
+        .transpose()?
+        .filter(|it| *it != RoomConfiguration::default());
     let video = claims.video.unwrap_or_default();
     let room = video
         .room
@@ -94,9 +87,37 @@ pub(crate) fn read(token: &str) -> Result<(Room, Profile), Refusal> {
         ..Profile::default()
     };
     Ok((
-        Room::new(&room).map_err(|why| Refusal::Invalid(why.to_string()))?,
+        Room::titled(&room).map_err(|why| Refusal::Invalid(why.to_string()))?,
         profile,
+        config,
     ))
+}
+
+/// Only the fields that have an effect.
+fn read_config(mut json: serde_json::Value) -> Result<RoomConfiguration, Refusal> {
+    const READ: [&str; 6] = [
+        "agents",
+        "departuretimeout",
+        "egress",
+        "emptytimeout",
+        "maxparticipants",
+        "metadata",
+    ];
+    if let Some(fields) = json.as_object_mut() {
+        fields.retain(|name, value| {
+            !value.is_null() && READ.contains(&&*name.replace('_', "").to_lowercase())
+        });
+    }
+    let invalid = |why: String| Refusal::Invalid(format!("the token's roomConfig {why}"));
+    let config: RoomConfiguration =
+        serde_json::from_value(json).map_err(|why| invalid(format!("cannot be parsed ({why})")))?;
+    match config.egress {
+        Some(_) => Err(invalid(
+            "asks for automatic Egress, which Longspan does not support; use a recording policy"
+                .to_owned(),
+        )),
+        None => Ok(config),
+    }
 }
 
 #[cfg(test)]

@@ -2,8 +2,11 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use livekit_protocol::{ParticipantInfo, RoomConfiguration, participant_info::Kind};
 use longspan_proto::ids;
-use longspan_rooms::{Action, Credential, Protocol, pools::Slot};
+use longspan_rooms::{Action, Credential, Meet, Protocol, pools::Slot};
+use prost::Message;
+use rand::distr::{Alphanumeric, SampleString};
 
 use crate::{claims::Ticket, join::Join, participant::Profile};
 
@@ -12,6 +15,14 @@ pub const LIVEKIT: Protocol = Protocol {
     bytes: "webrtc",
     ..Protocol::http("livekit")
 };
+
+/// A random ID of a participant, a track or a worker.
+pub(crate) fn new_sid(prefix: &str) -> String {
+    format!(
+        "{prefix}_{}",
+        Alphanumeric.sample_string(&mut rand::rng(), 12)
+    )
+}
 
 /// A client's request.
 pub struct Client {
@@ -32,6 +43,13 @@ pub(crate) struct Application {
     pub room: ids::Room,
     /// That of the application's token.
     pub profile: Profile,
+    pub config: Option<RoomConfiguration>,
+    /// The ID of a new session.
+    pub sid: String,
+    /// In Unix seconds.
+    pub received: u64,
+    /// All nodes have the feature `livekit_apps`.
+    pub has_apps: bool,
 }
 
 impl Application {
@@ -45,6 +63,20 @@ impl Application {
     }
 
     pub fn action(&self) -> Action {
-        Action::Meet(self.room.clone(), self.ticket.began)
+        let own = ParticipantInfo {
+            sid: self.sid.clone(),
+            kind: self.profile.kind,
+            ..ParticipantInfo::default()
+        };
+        let meet = Meet {
+            began: self.ticket.began,
+            is_agent: own.kind() == Kind::Agent,
+            livekit: if self.has_apps {
+                own.encode_to_vec().into()
+            } else {
+                Default::default()
+            },
+        };
+        Action::Meet(self.room.clone(), meet)
     }
 }

@@ -3,6 +3,7 @@
 use livekit_protocol::{
     DataPacket, ParticipantInfo,
     data_packet::{Kind, Value},
+    participant_info,
 };
 use longspan_access::grants::Grants;
 use longspan_proto::wire::envelope::Class;
@@ -47,6 +48,7 @@ impl Sender {
             Some(Value::ChatMessage(_)) => Some("lk.chat"),
             Some(Value::Transcription(_)) => Some("lk.transcription"),
             Some(Value::RpcRequest(_) | Value::RpcAck(_) | Value::RpcResponse(_)) => Some("lk.rpc"),
+            Some(Value::EncryptedPacket(_)) => Some("lk.encrypted"),
             _ => return Err("livekit_unknown_message"),
         };
         let permission = sender.permission.clone().unwrap_or_default();
@@ -61,7 +63,20 @@ impl Sender {
             };
             grants.check(class, topic, None).map_err(|why| why.slug())?;
         }
+        // An agent sends a user's transcript under that user's name.
+        let is_for_user = sender.kind() == participant_info::Kind::Agent
+            && !["", &sender.identity].contains(&&*packet.participant_identity)
+            && matches!(
+                packet.value,
+                Some(
+                    Value::StreamHeader(_)
+                        | Value::StreamChunk(_)
+                        | Value::StreamTrailer(_)
+                        | Value::ChatMessage(_)
+                )
+            );
         (packet.participant_sid, packet.participant_identity) = match permission.hidden {
+            _ if is_for_user => (String::new(), packet.participant_identity),
             true => Default::default(),
             false => (sender.sid.clone(), sender.identity.clone()),
         };
@@ -145,6 +160,37 @@ mod tests {
         assert_eq!(from(1, anna(true, false)).as_deref(), Some("anna"));
         assert_eq!(from(1, anna(true, false)), None);
         assert_eq!(from(2, anna(true, true)).as_deref(), Some(""));
+    }
+
+    #[test]
+    fn only_an_agent_sends_text_for_another() {
+        let header = DataPacket {
+            participant_identity: "ben".into(),
+            value: Some(Value::StreamHeader(Default::default())),
+            ..Default::default()
+        };
+        let from = |bytes: Vec<u8>, kind: participant_info::Kind| {
+            let sender = ParticipantInfo {
+                kind: kind.into(),
+                ..anna(true, false)
+            };
+            let accepted = Sender::default().accept(&bytes, true, &sender, &Grants::All);
+            DataPacket::decode(accepted.unwrap().unwrap().0.data)
+                .unwrap()
+                .participant_identity
+        };
+        assert_eq!(
+            from(header.encode_to_vec(), participant_info::Kind::Agent),
+            "ben"
+        );
+        assert_eq!(
+            from(header.encode_to_vec(), participant_info::Kind::Standard),
+            "anna"
+        );
+        assert_eq!(
+            from(packet("vote", 0), participant_info::Kind::Agent),
+            "anna"
+        );
     }
 
     #[test]

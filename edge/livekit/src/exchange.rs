@@ -196,6 +196,7 @@ pub(crate) async fn serve(service: &Arc<Service>, call: IncomingCall) -> Result<
         }
         Request::Mute(mute) => (mute.identity.clone(), Command::Mute(mute)),
         Request::Change(change) => (change.identity.clone(), Command::Change(change)),
+        Request::Subscribe(choice) => (choice.identity.clone(), Command::Subscribe(choice)),
     };
     let (answer, answered) = oneshot::channel();
     if let Some(mailbox) = meeting.mailbox(&identity, None)

@@ -6,7 +6,9 @@ use std::{
     time::Instant,
 };
 
-use livekit_protocol::{MuteRoomTrackRequest, SpeakerInfo, UpdateParticipantRequest};
+use livekit_protocol::{
+    MuteRoomTrackRequest, SpeakerInfo, UpdateParticipantRequest, UpdateSubscriptionsRequest,
+};
 use longspan_proto::ids::{NodeId, RoomName};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -43,6 +45,7 @@ pub(crate) enum Mail {
 pub(crate) enum Command {
     Mute(MuteRoomTrackRequest),
     Change(UpdateParticipantRequest),
+    Subscribe(UpdateSubscriptionsRequest),
 }
 
 /// See the [module](self).
@@ -201,7 +204,7 @@ impl Meeting {
         )
     }
 
-    /// Sends a packet of the server API to the participants at this edge.
+    /// Sends a packet of the server API, or of the room's chat, to the participants at this edge.
     pub fn deliver(&self, packet: Packet) {
         self.state.lock().deliver(packet, "");
     }

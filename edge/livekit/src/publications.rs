@@ -6,11 +6,11 @@
 use std::{collections::BTreeMap, time::Instant};
 
 use livekit_protocol::{
-    AddTrackRequest, SimulcastCodecInfo, TrackInfo, TrackSource, TrackType, encryption,
+    AddTrackRequest, AudioTrackFeature, SimulcastCodecInfo, TrackInfo, TrackSource, TrackType,
     video_layer::Mode,
 };
 use longspan_media::{Kind, VideoSource};
-use longspan_proto::{ids::Stream, own_stream::stream_of};
+use longspan_proto::own_stream::stream_with;
 use longspan_webrtc::Publishing;
 
 use crate::{
@@ -42,7 +42,7 @@ pub(crate) struct Track {
 /// See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Publications {
-    own_stream: String,
+    identity: String,
     tracks: Vec<Track>,
     /// The sections in which the client sends, and whether each has had its track.
     sections: Vec<(Section, bool)>,
@@ -57,6 +57,11 @@ pub(crate) fn kind_of(track: &TrackInfo) -> Kind {
     }
 }
 
+/// Whether clients encrypt its frames.
+pub(crate) fn is_encrypted(track: &TrackInfo) -> bool {
+    track.encryption != 0
+}
+
 fn is_screen(track: &TrackInfo) -> bool {
     matches!(
         track.source(),
@@ -67,7 +72,7 @@ fn is_screen(track: &TrackInfo) -> bool {
 impl Publications {
     pub fn new(identity: &str) -> Publications {
         Publications {
-            own_stream: stream_of(identity),
+            identity: identity.to_owned(),
             tracks: Vec::new(),
             sections: Vec::new(),
         }
@@ -80,9 +85,7 @@ impl Publications {
         sid: String,
         now: Instant,
     ) -> Result<TrackInfo, String> {
-        if request.encryption != i32::from(encryption::Type::None) {
-            return Err("Longspan does not support end-to-end encryption".to_owned());
-        } else if !request.sid.is_empty() || request.r#type() == TrackType::Data {
+        if !request.sid.is_empty() || request.r#type() == TrackType::Data {
             return Err(
                 "Longspan supports only audio and video tracks, each in one codec".to_owned(),
             );
@@ -91,8 +94,6 @@ impl Publications {
                 "the track's name or ID has more than {MAX_NAME} bytes"
             ));
         }
-        Stream::new(&format!("{}{SCREEN}", self.own_stream))
-            .map_err(|why| format!("the identity is too long to publish: {why}"))?;
         let mut info = describe(request, sid);
         self.tracks
             .retain(|track| !track.info.mid.is_empty() || track.cid != request.cid);
@@ -109,7 +110,7 @@ impl Publications {
         let is_free = |stream: &String| {
             others().all(|it| it.info.stream != *stream || it.info.mid.is_empty())
         };
-        let streams = streams.map(|suffix| format!("{}{suffix}", self.own_stream));
+        let streams = streams.map(|suffix| stream_with(&self.identity, suffix));
         if !streams.iter().any(is_free) {
             return Err(format!(
                 "a participant can publish {} such tracks",
@@ -167,7 +168,7 @@ impl Publications {
                 let Some(at) = self.tracks.iter().position(fits) else {
                     continue;
                 };
-                let further = FURTHER.map(|suffix| format!("{}{suffix}", self.own_stream));
+                let further = FURTHER.map(|suffix| stream_with(&self.identity, suffix));
                 let is_free = |stream: &String| {
                     let mut bound = self
                         .tracks
@@ -223,13 +224,21 @@ impl Publications {
 
     /// The codec that the client is to send in a section, as `a=rtpmap` names it.
     pub fn codec(&self, mid: &str) -> &'static str {
-        match self
-            .published()
-            .any(|it| it.mid == mid && it.mime_type == "video/VP8")
-        {
-            true => "VP8",
-            false => "H264",
+        match self.published().find(|it| it.mid == mid) {
+            Some(track) if track.mime_type == "video/VP8" => "VP8",
+            // The edge could not take RED apart.
+            Some(track) if is_encrypted(track) => "opus",
+            _ => "H264",
         }
+    }
+
+    /// Whether a section's track may pause during silence. So may one that is not announced yet.
+    pub fn wants_dtx(&self, mid: &str) -> bool {
+        let mut own = self.published().filter(|it| it.mid == mid);
+        own.all(|it| {
+            !it.audio_features
+                .contains(&AudioTrackFeature::TfNoDtx.into())
+        })
     }
 
     /// The streams to publish.
@@ -238,6 +247,7 @@ impl Publications {
         for Track { info, dynacast, .. } in self.tracks.iter().filter(|it| !it.info.mid.is_empty())
         {
             let stream = streams.entry(info.stream.clone()).or_default();
+            stream.sections.is_encrypted |= is_encrypted(info);
             if is_screen(info) {
                 stream.source = VideoSource::Screen;
             }
@@ -259,6 +269,7 @@ impl Publications {
 fn describe(request: &AddTrackRequest, sid: String) -> TrackInfo {
     let codec = request.simulcast_codecs.first();
     let mime_type = match (request.r#type(), codec.map(|it| it.codec.to_lowercase())) {
+        (TrackType::Video, _) if request.encryption != 0 => "video/VP8",
         (TrackType::Video, Some(name)) if name.ends_with("h264") => "video/H264",
         (TrackType::Video, Some(name)) if !name.is_empty() => "video/VP8",
         (TrackType::Video, _) => "",
@@ -276,6 +287,11 @@ fn describe(request: &AddTrackRequest, sid: String) -> TrackInfo {
             ..it.clone()
         });
     let layers = Vec::from_iter(layers);
+    let mut audio_features = Vec::from_iter(request.audio_features.iter().take(16).copied());
+    let no_dtx = AudioTrackFeature::TfNoDtx.into();
+    if request.disable_dtx && !audio_features.contains(&no_dtx) {
+        audio_features.push(no_dtx);
+    }
     TrackInfo {
         sid,
         r#type: request.r#type,
@@ -295,7 +311,8 @@ fn describe(request: &AddTrackRequest, sid: String) -> TrackInfo {
         layers,
         mime_type: mime_type.to_owned(),
         stereo: request.stereo,
-        audio_features: request.audio_features.iter().take(16).copied().collect(),
+        audio_features,
+        encryption: request.encryption,
         ..TrackInfo::default()
     }
 }

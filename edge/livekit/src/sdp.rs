@@ -119,6 +119,13 @@ pub fn receiving_only_in(offer: &str, is_used: impl Fn(&str) -> bool) -> String 
     })
 }
 
+/// Lets the client send almost nothing during silence in these sections (RFC 7587 §6.1).
+pub fn with_dtx(answer: &str, wants: impl Fn(&str) -> bool) -> String {
+    rewrite(answer, |mid, line| {
+        (line.contains("useinbandfec=1") && wants(mid)).then(|| format!("{line};usedtx=1"))
+    })
+}
+
 /// Names the participant and the track of each section in `a=msid`, which is how SDKs identify what they receive.
 pub fn label<'a>(sdp: &str, ids: impl Fn(&str) -> Option<(&'a str, &'a str)>) -> String {
     rewrite(sdp, |mid, line| {

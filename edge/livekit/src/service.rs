@@ -5,6 +5,8 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use livekit_protocol::ServerInfo;
+use longspan_messages::Messages;
 use longspan_proto::{features, ids::RoomName};
 use longspan_rooms::Room;
 use longspan_streams::Streams;
@@ -13,11 +15,16 @@ use parking_lot::Mutex;
 
 use crate::{meeting::Meeting, view, wire::Record};
 
+/// The release of LiveKit's server, and of its protocol, whose behaviour this follows. SDKs switch features on by them.
+const VERSION: &str = "1.9.0";
+const PROTOCOL: i32 = 17;
+
 /// LiveKit's protocol at one edge.
 pub struct Service {
     pub(crate) streams: Arc<Streams>,
     pub(crate) webrtc: Option<Arc<Server>>,
     pub(crate) ice: Arc<IceServers>,
+    pub(crate) messages: Arc<Messages>,
     meetings: Mutex<HashMap<RoomName, Weak<Meeting>>>,
 }
 
@@ -27,23 +34,41 @@ impl Service {
         streams: Arc<Streams>,
         webrtc: Option<Arc<Server>>,
         ice: Arc<IceServers>,
+        messages: Arc<Messages>,
     ) -> Arc<Service> {
         Arc::new(Service {
             streams,
             webrtc,
             ice,
+            messages,
             meetings: Mutex::default(),
         })
     }
 
-    /// An older relay would reject the calls between edges, and an older edge would hide its publishers.
-    pub(crate) fn check_features(&self) -> Result<(), String> {
+    /// Whether all nodes have a feature.
+    pub(crate) fn has(&self, feature: features::Feature) -> bool {
         let directory = self.streams.node.directory().borrow().clone();
-        match directory
+        directory
             .nodes
             .values()
-            .all(|node| features::LIVEKIT.is_in(node.features))
-        {
+            .all(|node| feature.is_in(node.features))
+    }
+
+    pub(crate) fn server_info(&self) -> ServerInfo {
+        ServerInfo {
+            version: VERSION.to_owned(),
+            protocol: PROTOCOL,
+            region: self.region(),
+            node_id: self.streams.node.id().to_string(),
+            debug_info: format!("Longspan {}", env!("CARGO_PKG_VERSION")),
+            agent_protocol: 1,
+            ..ServerInfo::default()
+        }
+    }
+
+    /// An older relay would reject the calls between edges, and an older edge would hide its publishers.
+    pub(crate) fn check_features(&self) -> Result<(), String> {
+        match self.has(features::LIVEKIT) {
             true => Ok(()),
             false => Err(
                 "LiveKit's protocol is off until all nodes are upgraded; see longspan status"

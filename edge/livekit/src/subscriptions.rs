@@ -10,11 +10,19 @@ use livekit_protocol::{
 use longspan_media::Kind;
 use longspan_webrtc::{Sections, View};
 
-use crate::{publications::kind_of, view::Participants, wire::Record};
+use crate::{
+    publications::{is_encrypted, kind_of},
+    view::Participants,
+    wire::Record,
+};
 
-/// Audio comes first, then screens, then what the client has already.
+/// Muted tracks come last. Otherwise audio comes first, then screens, then what the client has already.
 // limit: tracks that a LiveKit client receives | connection | Further ones are not subscribed until one ends
 const MAX_TRACKS: usize = 100;
+
+/// Each costs the edge a viewer, and a class has one of every student for every student.
+// limit: muted tracks that a LiveKit client receives | connection | Further ones are subscribed when they are unmuted
+const MAX_MUTED: usize = 24;
 
 /// Choices and settings for tracks that the client cannot see. Beyond it they are forgotten.
 const MAX_UNKNOWN: usize = 1_000;
@@ -44,6 +52,8 @@ pub(crate) struct Subscriptions {
     wanted: BTreeMap<TrackId, TrackInfo>,
     /// The tracks that their publishers deny to the client.
     denied: BTreeSet<TrackId>,
+    /// The streams with an encrypted track.
+    encrypted: BTreeSet<String>,
     sections: Vec<Section>,
     /// The participant whose video comes first on a narrow link.
     pub speaker: String,
@@ -103,6 +113,11 @@ impl Subscriptions {
     pub fn update(&mut self, others: &Participants, own: &ParticipantInfo) -> Permissions {
         let can_subscribe = own.permission.as_ref().is_some_and(|it| it.can_subscribe);
         let (mut known, mut wanted, mut denied) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
+        let tracks = others.values().flat_map(|record| &record.info.tracks);
+        self.encrypted = tracks
+            .filter(|it| is_encrypted(it))
+            .map(|it| it.stream.clone())
+            .collect();
         for record in others.values() {
             for info in &record.info.tracks {
                 known.insert(&info.sid);
@@ -127,14 +142,16 @@ impl Subscriptions {
             let is_camera =
                 kind_of(info) == Kind::Video && info.source() != TrackSource::ScreenShare;
             (
+                info.muted,
                 is_camera,
                 kind_of(info) == Kind::Video,
                 !self.wanted.contains_key(id),
             )
         });
+        let unmuted = wanted.partition_point(|(_, info)| !info.muted);
         self.wanted = wanted
             .into_iter()
-            .take(MAX_TRACKS)
+            .take(MAX_TRACKS.min(unmuted + MAX_MUTED))
             .map(|(id, info)| (id, info.clone()))
             .collect();
         let before = std::mem::replace(&mut self.denied, denied);
@@ -256,6 +273,7 @@ impl Subscriptions {
             let (sections, view) = streams
                 .entry(info.stream.clone())
                 .or_insert((Sections::default(), without_video));
+            sections.is_encrypted = self.encrypted.contains(&info.stream);
             if section.kind == Kind::Audio {
                 sections.audio = Some(section.mid.clone());
             } else {
@@ -374,6 +392,28 @@ mod tests {
             update(&mut all, &[session("anna", "1", 0)]).allowed[0].track,
             "TR_v1"
         );
+    }
+
+    #[test]
+    fn a_muted_class_leaves_space_for_a_teacher_who_joins_last() {
+        let mut class =
+            Vec::from_iter((0..100).map(|n| session(&format!("p{n}"), &n.to_string(), 0)));
+        for student in &mut class {
+            Arc::make_mut(student)
+                .info
+                .tracks
+                .iter_mut()
+                .for_each(|it| it.muted = true);
+        }
+        let mut all = Subscriptions::new(true);
+        update(&mut all, &class);
+        class.push(session("teacher", "t", 0));
+        update(&mut all, &class);
+        assert_eq!(
+            all.wanted.keys().filter(|id| id.participant == "t").count(),
+            2
+        );
+        assert_eq!(all.wanted.len(), MAX_MUTED + 2);
     }
 
     #[test]

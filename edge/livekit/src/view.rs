@@ -56,6 +56,16 @@ pub(crate) fn merge<'a>(records: impl Iterator<Item = &'a Arc<Record>>) -> Parti
     view
 }
 
+/// How many sessions began before this one, without agents.
+pub(crate) fn count_before(view: &Participants, own: &ParticipantInfo) -> usize {
+    let others = view
+        .values()
+        .filter(|it| it.info.identity != own.identity && !it.is_newer_than(own));
+    others
+        .filter(|it| !matches!(it.info.kind(), Kind::Agent | Kind::Ingress))
+        .count()
+}
+
 /// The members and publishers that use other protocols. An anonymous publisher has the name of its stream.
 pub(crate) fn others<'a>(
     members: impl Iterator<Item = Member<'a>>,

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use livekit_protocol::{
     MuteRoomTrackRequest, ParticipantInfo, SpeakerInfo, SubscriptionPermission,
-    UpdateParticipantRequest,
+    UpdateParticipantRequest, UpdateSubscriptionsRequest,
 };
 use prost::{Message, Oneof};
 
 /// The caller's first message.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Opening {
-    #[prost(oneof = "Request", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Request", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub request: Option<Request>,
 }
 
@@ -36,6 +36,9 @@ pub(crate) enum Request {
     /// The call ends when the packet is queued for the callee's participants.
     #[prost(message, tag = "6")]
     Send(Packet),
+    /// As `Mute`. Only with the feature `livekit_apps`.
+    #[prost(message, tag = "7")]
+    Subscribe(UpdateSubscriptionsRequest),
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -118,7 +121,7 @@ pub(crate) struct Record {
     /// Who may subscribe to its tracks; absent: everybody.
     #[prost(message, optional, tag = "2")]
     pub audience: Option<SubscriptionPermission>,
-    /// A `ConnectionQuality`, while it publishes.
+    /// A `ConnectionQuality`, while it publishes, and once it has been lost.
     #[prost(int32, optional, tag = "3")]
     pub quality: Option<i32>,
 }

@@ -94,6 +94,9 @@ pub struct Catalog {
     /// The video is a screen share, whose frames may be a second apart.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_screen: bool,
+    /// Its frames are end-to-end encrypted, so only LiveKit's clients can play them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_encrypted: bool,
     /// The publisher's program, from its metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encoder: Option<String>,
@@ -270,6 +273,7 @@ impl Default for Catalog {
             transcoding_limit: None,
             transcoding_error: None,
             is_screen: false,
+            is_encrypted: false,
             encoder: None,
             opus: None,
             renditions: Vec::new(),

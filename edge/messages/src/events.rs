@@ -251,7 +251,11 @@ fn event(room: &Room, change: Change) -> RoomEvent {
             identity,
             name,
             at_ms,
-        } => (event.identity, event.name, event.at_ms) = (identity, name, at_ms),
+            livekit,
+        } => {
+            (event.identity, event.name, event.at_ms) = (identity, name, at_ms);
+            event.livekit = livekit;
+        }
         Change::Left {
             identity,
             at_ms,
@@ -261,7 +265,11 @@ fn event(room: &Room, change: Change) -> RoomEvent {
             stream,
             identity,
             at_ms,
-        } => (event.stream, event.identity, event.at_ms) = (stream.to_string(), identity, at_ms),
+            livekit,
+        } => {
+            (event.stream, event.identity, event.at_ms) = (stream.to_string(), identity, at_ms);
+            event.livekit = livekit;
+        }
         Change::StreamEnded {
             stream,
             at_ms,

@@ -82,7 +82,8 @@ pub(super) struct Membership {
     pub responses: mpsc::Receiver<LeaderResponse>,
     pub writer: Arc<MemberWriter>,
     _slot: Slot,
-    _in_room: CountGuard,
+    /// None for a user who is counted by another protocol.
+    pub in_room: Option<CountGuard>,
 }
 
 impl Drop for Membership {
@@ -162,7 +163,7 @@ impl Hub {
             responses,
             writer,
             _slot: slot,
-            _in_room: self.room.member(),
+            in_room: None,
         }
     }
 

@@ -42,6 +42,7 @@ use crate::{
     member::Member,
     member_writer::MemberWriter,
     outbox::MemberKey,
+    poster::Poster,
     shared_socket::SharedSocket,
     socket::{self, Connection},
     wire::Encoding,
@@ -159,12 +160,13 @@ impl Messages {
             .slot(&access.room.tenant)
             .ok_or(JoinRefused::TooManyMembers { limit })?;
         let room = context.rooms.get(&access.room)?;
-        let membership = self.join(
+        let mut membership = self.join(
             room.clone(),
             name.clone(),
             slot,
             MemberWriter::new(socket, encoding),
         );
+        membership.in_room = Some(room.member());
         let tasks = context.rooms.tasks.clone();
         Ok(upgrade.on_upgrade(move |socket| {
             tasks.track_future(async move {
@@ -208,6 +210,21 @@ impl Messages {
     ) -> Membership {
         let key = MemberKey(self.next_key.fetch_add(1, Ordering::Relaxed));
         self.with_hub(room, |hub| hub.join(key, name, slot, writer))
+    }
+
+    /// Publishes for a user of another protocol. `None` at the limit of members.
+    pub fn poster(self: &Arc<Self>, room: Arc<Room>, access: &Access) -> Option<Poster> {
+        let (name, slot) = (
+            name(access, &self.context.rooms).ok()?,
+            self.context.slot(&access.room.tenant)?,
+        );
+        let membership = self.join(
+            room,
+            name.clone(),
+            slot,
+            MemberWriter::new(None, Encoding::Json),
+        );
+        Some(Poster::new(self.context.clone(), membership, name))
     }
 
     /// Reads a room's messages.

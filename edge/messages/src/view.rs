@@ -180,6 +180,11 @@ impl View {
         self.seq
     }
 
+    /// The value of a key.
+    pub fn get(&self, key: &str) -> Option<StateEntry> {
+        Some(self.keys.get(key)?.message().into())
+    }
+
     /// Sets how many missed messages a resuming member may get.
     pub fn set_retention(&mut self, retention: Retention) {
         self.retention = retention;

@@ -211,6 +211,17 @@ impl Capture {
         }
         self.finish(&stream, current, end.and_then(|end| end.at_ms))
             .await;
+        if let Some(refused) = reader.encrypted() {
+            let mut state = self.room.state();
+            let is_over = state.wait_for(|state| {
+                let origin = state.as_ref().and_then(|it| self.room.origin(it, &stream));
+                origin.is_none_or(|it| it.generation != refused)
+            });
+            tokio::select! {
+                _ = self.lingered() => {}
+                _ = is_over => {}
+            }
+        }
     }
 
     async fn finish(

@@ -12,6 +12,7 @@ use crate::{
     archive::Archive,
     compose::{self, Options},
     download::export_objects,
+    export_copy,
     open::{Content, Open},
     replay_error::ReplayError,
     spool::blocking,
@@ -31,6 +32,7 @@ pub async fn export(
     job: &Job,
 ) -> Result<u64, String> {
     let number = archive.recording.export.take().unwrap_or_default().number;
+    let copy = archive.recording.copy.take();
     let open = Open::new(archive);
     patiently(job, || open.load("", None))
         .await
@@ -72,6 +74,15 @@ pub async fn export(
     store(&open.archive.storage, &composed.path(), &export, job)
         .await
         .map_err(|why| why.to_string())?;
+    if let Some(copy) = copy {
+        let path = composed.path();
+        let uploaded = patiently(job, async || {
+            Ok(export_copy::upload(&copy, &path, &export).await?)
+        });
+        uploaded
+            .await
+            .map_err(|why| format!("cannot copy it to the requested bucket: {why}"))?;
+    }
     Ok(export.bytes)
 }
 

@@ -27,6 +27,7 @@ const JOINED_MS: u64 = 50;
 const CACHED_MS: u64 = 12_000;
 
 pub(crate) const LOST: &str = "lost";
+const ENCRYPTED: &str = "encrypted";
 const DAMAGED: &str = "damaged";
 
 /// Something that is missing.
@@ -38,7 +39,8 @@ pub struct Gap {
     pub start_ms: u64,
     /// Its end.
     pub end_ms: u64,
-    /// `lost`: no recorder stored it. `damaged`: its object is missing or has changed.
+    /// `lost`: no recorder stored it. `damaged`: its object is missing or has changed. `encrypted`: it was
+    /// end-to-end encrypted.
     pub reason: String,
     /// The slide that was shown in this time, as `DECK/PAGE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -159,7 +161,12 @@ fn missing_media(index: &Index, stream: &Stream, time: &Range<u64>) -> Vec<Missi
             true => publication.groups > 0 && !due.is_empty(),
             false => due.end > due.start + CLAIM_MS,
         };
-        missing.extend(has_media.then_some((due, LOST)));
+        let reason = if publication.is_encrypted {
+            ENCRYPTED
+        } else {
+            LOST
+        };
+        missing.extend(has_media.then_some((due, reason)));
     }
     missing
 }

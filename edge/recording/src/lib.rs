@@ -22,6 +22,7 @@ pub mod decks;
 mod directory;
 mod download;
 mod export;
+mod export_copy;
 mod finish;
 pub mod gaps;
 pub mod index;

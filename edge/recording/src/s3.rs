@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use longspan_http::{Client, Error, Options, tls};
-use longspan_proto::control::Bucket;
+use longspan_proto::{allow_list::AllowList, control::Bucket};
 use object_store::{
     ClientOptions, RetryConfig,
     aws::{AmazonS3, AmazonS3Builder, S3ConditionalPut},
@@ -24,11 +24,13 @@ const MAX_RESPONSE: usize = 512 << 20;
 #[derive(Debug, Clone)]
 struct Connection(Client<HttpRequestBody>);
 
-/// Uses only PUT, GET, HEAD, DELETE and ListObjectsV2, and only the bucket's own credentials.
-pub fn open(bucket: &Bucket) -> Result<AmazonS3, String> {
+/// Uses only PUT, GET, HEAD, DELETE and ListObjectsV2, and only the bucket's own credentials. A tenant's bucket
+/// must be at an `allowed` address.
+pub fn open(bucket: &Bucket, allowed: Option<AllowList>) -> Result<AmazonS3, String> {
     let tls = bucket.url.starts_with("https:").then(tls::system);
     let client = Client::new(Options {
         tls: tls.transpose().map_err(|why| why.to_string())?,
+        allowed: allowed.map(Into::into),
         connect_timeout: Some(CONNECT_TIMEOUT),
         ..Options::default()
     });

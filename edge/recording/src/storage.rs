@@ -111,7 +111,7 @@ impl Stores {
         if let Some((_, store)) = open.iter().find(|it| it.0 == *bucket) {
             return Ok(store.clone());
         }
-        let store = Store::new(Backend::Bucket(s3::open(bucket)?));
+        let store = Store::new(Backend::Bucket(s3::open(bucket, None)?));
         open.insert(0, (bucket.clone(), store.clone()));
         open.truncate(MAX_BUCKETS);
         Ok(store)
@@ -319,7 +319,7 @@ fn file_error(operation: &'static str, path: &str, error: io::Error) -> StoreErr
     }
 }
 
-fn failed(operation: &'static str, error: &(dyn Error + 'static)) -> StoreError {
+pub fn failed(operation: &'static str, error: &(dyn Error + 'static)) -> StoreError {
     counter!("longspan_recording_errors_total", "operation" => operation).increment(1);
     let causes = std::iter::successors(Some(error), |it| (*it).source());
     let cause = causes.last().map(ToString::to_string).unwrap_or_default();

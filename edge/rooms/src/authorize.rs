@@ -8,19 +8,27 @@ use longspan_access::{
     control::{self, Marks},
     webhook::AuthRequest,
 };
-use longspan_clock::unix_ms;
+use longspan_clock::{unix_ms, unix_time};
 use longspan_proto::{
     control::UserKeys,
     ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
 use longspan_relay::pools::Slot;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 
-use crate::{permit::Permit, protocol::Protocol, rooms::Rooms};
+use crate::{
+    permit::{Meet, Permit},
+    protocol::Protocol,
+    rooms::Rooms,
+    roster::Session,
+};
 
 /// How long a user waits for a room that only a controller can open. An election takes less.
 const ELECTION_WAIT: Duration = Duration::from_secs(8);
+
+/// How often the key of a session that outlasts its token is checked.
+const KEY_CHECK: Duration = Duration::from_secs(5);
 
 /// What a client presents, and how it is connected.
 #[derive(Clone, Copy)]
@@ -50,9 +58,8 @@ pub enum Action {
     List(Room),
     /// Join a room's messages.
     Join(Room),
-    /// Join a room in a session that goes on to [publish and watch](Rooms::authorize_within). With a time in Unix
-    /// seconds it continues a session that began then, whose token may have expired unless `auth.streams_end` is set.
-    Meet(Room, Option<u64>),
+    /// Join a room in a session that goes on to [publish and watch](Rooms::authorize_within).
+    Meet(Room, Meet),
     /// Moderate a room.
     Administer(Room),
     /// List, add or delete a room's decks of slides.
@@ -166,6 +173,7 @@ impl Rooms {
     ) -> Result<Permit, Denied> {
         let mut permit = Permit::new(session.access.clone(), session.protocol, verb, Some(stream));
         (permit.address, permit.room) = (session.address, session.room.clone());
+        permit.meet.clone_from(&session.meet);
         if let Some(address) = permit.address {
             self.webhook
                 .check(|| auth_request(&permit, address))
@@ -211,10 +219,11 @@ impl Rooms {
             .or(credential.secret);
         let (auth, needs_control) = (&self.verifier.auth, action.needs_control());
         let always_expires = matches!(action, Action::Join(_) | Action::Share(..));
-        let checked_at = match action {
-            Action::Meet(_, began) if !auth.streams_end() => began,
+        let meet = match &action {
+            Action::Meet(_, meet) => Some(meet.clone()),
             _ => None,
         };
+        let checked_at = meet.as_ref().and_then(|meet| meet.began);
         let (verb, room, stream) = action.into_parts();
         let key = parse_key(secret.filter(|_| verb == Verb::Publish))?;
         let (mut access, stream) = match (&key, room) {
@@ -265,8 +274,30 @@ impl Rooms {
                     .ok_or(Denied::KeysUnavailable)?;
             }
         }
+        if let Some(meet) = meet {
+            permit.meet = meet;
+            refresh(&mut permit).await?;
+        }
         self.check_control(&mut permit, false)?;
         Ok(permit)
+    }
+
+    /// Completes when the key of a session's token is revoked. The token was valid at `began`, in Unix seconds.
+    pub async fn key_revoked(&self, token: &str, room: &Room, began: u64) -> Denied {
+        loop {
+            sleep(KEY_CHECK).await;
+            let checked = self
+                .verifier
+                .check_token(Some(token), room, Verb::Join, Some(began));
+            if let Err(denied @ (Denied::UnknownKey | Denied::Invalid(_))) = checked.await {
+                return denied;
+            }
+        }
+    }
+
+    /// Checks the token of an agent's worker.
+    pub async fn authorize_worker(&self, token: &str) -> Result<auth::Worker, Denied> {
+        self.verifier.check_worker(token).await
     }
 
     /// Checks the room's control. With `attends` the user becomes a participant.
@@ -288,11 +319,39 @@ impl Rooms {
         }
         permit.marks = sent.map(|it| Marks::new(it, &access.identity, published.as_ref()));
         if let Some(room) = permit.room.as_ref().filter(|_| attends) {
-            let session = (permit.protocol.name, published);
+            let session = Session {
+                protocol: permit.protocol.name,
+                published,
+                is_agent: permit.meet.is_agent,
+                livekit: permit.meet.livekit.clone(),
+                ..Session::default()
+            };
             permit.attendance = self.attend(room, control, access, session)?.map(Arc::new);
         }
         Ok(())
     }
+}
+
+/// Lets a LiveKit session outlast its token until its class ends, if its tenant allows that.
+async fn refresh(permit: &mut Permit) -> Result<(), Denied> {
+    let has_expired = permit.access.time_left(unix_time()) == Some(Duration::ZERO);
+    let began_ms = permit.meet.began.unwrap_or_default().saturating_mul(1_000);
+    let (mut outlasts, mut ended_ms) = (false, 0);
+    if let Some(room) = &permit.room {
+        if has_expired {
+            room.settings(RECONNECT_WAIT)
+                .await
+                .ok_or(Denied::KeysUnavailable)?;
+        }
+        (outlasts, ended_ms) = room.with_control(|it| (it.livekit_refresh, it.ended_ms));
+    }
+    if has_expired && !outlasts {
+        return Err(Denied::Invalid("it has expired".to_owned()));
+    } else if has_expired && began_ms.saturating_add(1_000) <= ended_ms {
+        return Err(Denied::RoomEnded);
+    }
+    permit.access.expires.take_if(|_| outlasts);
+    Ok(())
 }
 
 /// `None` if the secret is something else than a stream key.

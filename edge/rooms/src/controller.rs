@@ -5,8 +5,8 @@ use std::time::Duration;
 use longspan_access::CONTROLLER_WAIT;
 use longspan_proto::{
     control::{
-        ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest, FoundRecordings,
-        HttpReply, HttpRequest, RoomActions, RoomServiceReply, RoomServiceRequest,
+        AgentJobs, AgentWorker, ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest,
+        FoundRecordings, HttpReply, HttpRequest, RoomActions, RoomServiceReply, RoomServiceRequest,
     },
     ids::RoomName,
 };
@@ -98,6 +98,12 @@ pub async fn room_service(
     request.edge = node.id().to_string();
     let request = &request;
     node.request(|mut session| async move { session.client.room_service(request.clone()).await })
+        .await
+}
+
+/// Reports an agent's worker.
+pub async fn agents(node: &Handle, worker: &AgentWorker) -> Result<AgentJobs, ClaimError> {
+    node.request(|mut session| async move { session.client.agents(worker.clone()).await })
         .await
 }
 

@@ -28,7 +28,7 @@ pub mod survey;
 
 pub use authorize::{Action, Credential};
 pub use longspan_relay::pools;
-pub use permit::{Permit, RightsWatch};
+pub use permit::{Meet, Permit, RightsWatch};
 pub use protocol::Protocol;
 pub use room::{Arrivals, Attendance, CountGuard, Origin, Published, Room, Usage, origin};
 pub use rooms::{Config, OnAir, Rooms, TooMany};

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use bytes::Bytes;
 use longspan_access::{
     auth::{Access, Denied, Verb},
     control::{self, Marks, Rights},
@@ -46,6 +47,20 @@ pub struct Permit {
     pub(crate) log: Arc<OnceLock<Arc<SessionLog>>>,
     /// Cancelled when an overloaded edge disconnects the viewer.
     pub shed: Arc<CancellationToken>,
+    /// The default for other protocols.
+    pub meet: Meet,
+}
+
+/// What only a LiveKit client's session has.
+#[derive(Debug, Clone, Default)]
+pub struct Meet {
+    /// It continues a session that began then, in Unix seconds. Its token may have expired since, unless
+    /// `auth.streams_end` is set and its tenant has no `livekit_refresh`.
+    pub began: Option<u64>,
+    /// No limit on participants counts it.
+    pub is_agent: bool,
+    /// What its events have as `RoomEvent.livekit`.
+    pub livekit: Bytes,
 }
 
 /// Follows what a user may publish.
@@ -104,6 +119,7 @@ impl Permit {
             address: None,
             log: Arc::default(),
             shed: Arc::default(),
+            meet: Meet::default(),
         }
     }
 

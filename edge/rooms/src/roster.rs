@@ -8,6 +8,7 @@ use std::{
     ops::Bound,
 };
 
+use bytes::Bytes;
 use longspan_access::{auth::Denied, control::Marks};
 use longspan_proto::{
     control::{self, RoomControl},
@@ -25,6 +26,8 @@ pub(crate) const HLS_MS: u64 = 15_000;
 pub enum Change {
     /// Its first session at this edge began.
     Joined {
+        /// As `RoomEvent.livekit`.
+        livekit: Bytes,
         /// The subject of its token.
         identity: String,
         /// The token's `name`; may be empty.
@@ -43,6 +46,8 @@ pub enum Change {
     },
     /// A publisher at this edge began.
     StreamStarted {
+        /// As `RoomEvent.livekit`.
+        livekit: Bytes,
         /// Its stream.
         stream: Stream,
         /// The subject of its token; may be empty.
@@ -74,8 +79,8 @@ pub(crate) struct Elsewhere {
 #[derive(Debug, Default)]
 pub struct Roster {
     by_identity: BTreeMap<String, Participant>,
-    /// Its entries that are [guests](Session::is_guest).
-    guests: u32,
+    /// Its entries that are [guests](Session::is_guest) or agents.
+    uncounted: u32,
     members: MemberCounts,
     elsewhere: Elsewhere,
     /// Participants that are here and elsewhere.
@@ -94,6 +99,10 @@ pub struct Session {
     pub is_listed: bool,
     /// The user has no token, and a random name in place of an identity. A guest is no participant.
     pub is_guest: bool,
+    /// The user is one of LiveKit's agents, which no limit counts.
+    pub is_agent: bool,
+    /// As `RoomEvent.livekit`.
+    pub livekit: Bytes,
 }
 
 /// A user whom the others in the room see.
@@ -124,6 +133,7 @@ pub struct MemberCounts {
 struct Participant {
     name: String,
     is_guest: bool,
+    is_counted: bool,
     joined_ms: u64,
     /// None until the room's control is known.
     marks: Option<Marks>,
@@ -212,7 +222,7 @@ impl Roster {
 
     /// The number of participants here.
     pub(crate) fn count(&self) -> u32 {
-        self.by_identity.len() as u32 - self.guests
+        self.by_identity.len() as u32 - self.uncounted
     }
 
     /// The number of those that have a session here, or play HLS.
@@ -236,7 +246,10 @@ impl Roster {
     }
 
     pub(crate) fn hashes(&self) -> impl Iterator<Item = u64> {
-        self.participants().map(|(it, _)| hash(it))
+        self.by_identity
+            .iter()
+            .filter(|(_, it)| it.is_counted)
+            .map(|(it, _)| hash(it))
     }
 
     pub(crate) fn set_elsewhere(&mut self, elsewhere: Elsewhere) {
@@ -266,11 +279,12 @@ impl Roster {
         // Somebody who comes from another edge is among them.
         let before = self.total().saturating_sub(self.contains(identity).into());
         let participant = self.by_identity.entry(identity.into()).or_insert_with(|| {
-            if session.is_guest {
-                self.guests += 1;
-            } else {
+            let is_counted = !session.is_guest && !session.is_agent;
+            self.uncounted += u32::from(!is_counted);
+            if !session.is_guest {
                 self.in_both += u32::from(self.elsewhere.identities.contains(&hash(identity)));
                 notify(Change::Joined {
+                    livekit: session.livekit.clone(),
                     identity: identity.into(),
                     name: name.into(),
                     at_ms: now_ms,
@@ -279,6 +293,7 @@ impl Roster {
             Participant {
                 name: name.into(),
                 is_guest: session.is_guest,
+                is_counted,
                 joined_ms: now_ms,
                 marks: control.map(|it| Marks::new(it, identity, None)),
                 sessions: Vec::new(),
@@ -354,9 +369,9 @@ impl Roster {
     fn remove(&mut self, identity: &str, left: Change, notify: impl FnOnce(Change)) {
         if let Some(mut participant) = self.by_identity.remove(identity) {
             self.members.unlist(identity, &mut participant);
-            match participant.is_guest {
-                true => self.guests -= 1,
-                false => notify(left),
+            self.uncounted -= u32::from(!participant.is_counted);
+            if !participant.is_guest {
+                notify(left);
             }
         }
     }

@@ -210,6 +210,7 @@ impl From<WatchError> for ApiError {
             WatchError::UnknownStream { .. } | WatchError::UnknownTrack { .. } => {
                 (StatusCode::NOT_FOUND, None)
             }
+            WatchError::Encrypted => (StatusCode::CONFLICT, None),
             WatchError::Silent { .. } => (StatusCode::GATEWAY_TIMEOUT, None),
             WatchError::Unavailable { .. } | WatchError::Stopping => {
                 (StatusCode::SERVICE_UNAVAILABLE, None)

@@ -1,4 +1,4 @@
-//! `/rtc`, `/settings/regions` and `/twirp`: LiveKit's protocol for clients and for servers.
+//! `/rtc`, `/settings/regions`, `/agent` and `/twirp`: LiveKit's protocol for clients, agents and servers.
 
 use std::sync::Arc;
 
@@ -77,12 +77,30 @@ pub(super) async fn regions(State(shared): App, caller: Caller) -> Result<Respon
     Ok(Json(shared.livekit.regions(&caller.livekit()).await?).into_response())
 }
 
+/// Register an agent's worker
+///
+/// Upgrades to the WebSocket on which it gets jobs. The token needs `video.agent`, and a key that may call the server API.
+#[utoipa::path(get, path = "/agent", operation_id = "register_livekit_worker", tag = "LiveKit",
+    responses((status = SWITCHING_PROTOCOLS, description = "The WebSocket is open"), Errors))]
+pub(super) async fn worker(
+    State(shared): App,
+    caller: Caller,
+    upgrade: Upgrade,
+) -> Result<Response, ApiError> {
+    let upgrade =
+        upgrade.map_err(|e| ApiError::new(e.status(), "not_a_websocket", e.body_text()))?;
+    Ok(shared
+        .livekit
+        .accept_worker(caller.livekit(), upgrade)
+        .await?)
+}
+
 /// Call the server API
 ///
 /// Twirp, in Protocol Buffers or JSON. The token's key must belong to a tenant, and be allowed to call it.
 #[utoipa::path(post, path = "/twirp/{service}/{method}", operation_id = "call_livekit", tag = "LiveKit",
     params(
-        ("service" = String, Path, description = "`livekit.RoomService`"),
+        ("service" = String, Path, description = "`livekit.RoomService`, `livekit.Egress` or `livekit.AgentDispatchService`"),
         ("method" = String, Path, description = "Such as `ListParticipants`"),
     ),
     request_body = Object,

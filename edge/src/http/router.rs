@@ -104,6 +104,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(livekit::validate))
         .route("/rtc/v1/validate", get(livekit::validate))
         .routes(routes!(livekit::regions))
+        .routes(routes!(livekit::worker))
         .routes(routes!(livekit::twirp))
         .layer(DefaultBodyLimit::max(livekit::MAX_BODY));
     let elsewhere = || from_fn_with_state(shared.clone(), redirect::to_other_edge);

@@ -44,6 +44,10 @@ impl Connection {
         }
     }
 
+    pub(crate) fn is_peer(&self) -> bool {
+        self.direction == Direction::Peer
+    }
+
     pub(crate) async fn attach(&self, id: StreamId, side: Side, meter: Meter) -> Remote {
         let ended = CancellationToken::new();
         let attachment = Box::new(Attachment {

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_media::Kind;
+use longspan_media::{Kind, TrackEvent};
 use longspan_rooms::{
     clock::{Clock, sleep_until_some},
     metrics::rejected,
@@ -33,6 +33,7 @@ use super::{
     budget::{PAUSED, STARTING, View},
     frame::{Converter, RtcFrame},
     layer_choice::LayerChoice,
+    onset::Onset,
     playable::check_playable,
     player::catch_up,
     recent::{Recent, limit_burst},
@@ -74,6 +75,7 @@ struct State {
     /// How many viewers display it at each height.
     heights: BTreeMap<u32, usize>,
     recent: Recent,
+    onset: Onset,
     listeners: Vec<Frames>,
 }
 
@@ -207,6 +209,13 @@ impl RtcFeed {
             Event::Begin { catalog, .. } => state.converter.begin(&catalog),
             Event::Catalog(catalog) => state.converter.set_catalog(&catalog),
             Event::Track(kind, event) => {
+                if let (Kind::Audio, TrackEvent::Group(start)) = (kind, &event)
+                    && start.group == 0
+                {
+                    let age = longspan_clock::unix_micros().abs_diff(start.origin_time);
+                    state.onset = Onset::new(Duration::from_micros(age), now);
+                    state.converter.is_new = state.onset.lasts(now);
+                }
                 let frame = state.converter.convert(kind, event, now);
                 state.push(self.id, frame, self.largest());
             }
@@ -270,8 +279,9 @@ impl State {
         };
         frame.ladder.largest = largest;
         let frame = Arc::new(frame);
-        if frame.kind == Kind::Video {
-            self.recent.push(&frame);
+        match frame.kind {
+            Kind::Video => self.recent.push(&frame),
+            Kind::Audio => self.onset.push(&frame),
         }
         self.listeners.retain(|listener| {
             let sent = listener.try_send((id, frame.clone()));
@@ -339,6 +349,11 @@ impl RtcViewer {
         let mut frames = catch_up(&state.recent.frames(state.converter.smallest(), largest));
         limit_burst(&mut frames);
         frames
+    }
+
+    /// All audio of a stream that has just begun.
+    pub(super) fn onset(&self, now: std::time::Instant) -> Vec<RtcFrame> {
+        self.feed.state.lock().onset.frames(now).collect()
     }
 
     /// Counts for the records of its session.

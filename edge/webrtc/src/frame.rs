@@ -8,6 +8,7 @@ use std::{
 use bytes::Bytes;
 use longspan_media::{
     Catalog, Kind, Profile, Sample, Timeline, TrackEvent, TrackInfo, VideoCodec, VideoConfig,
+    black_frame,
 };
 use longspan_proto::ids::Track;
 
@@ -127,6 +128,10 @@ pub(super) struct Converter {
     epoch: Option<Instant>,
     /// When the first audio came.
     first_audio: Option<Instant>,
+    /// The stream has only just begun, so none of its audio is old.
+    pub(super) is_new: bool,
+    /// What replaces a stopped camera in an encrypted stream. Clients would fail to decrypt it.
+    unencrypted: Option<Bytes>,
     audio_rate: Rate,
     generation: u64,
     /// How many layers there have been.
@@ -194,6 +199,9 @@ impl Converter {
     }
 
     pub(super) fn set_catalog(&mut self, catalog: &Catalog) {
+        self.unencrypted = catalog
+            .is_encrypted
+            .then(|| black_frame(VideoCodec::Vp8, 0).data);
         let Some(first) = catalog.video() else {
             return;
         };
@@ -305,7 +313,10 @@ impl Converter {
         else {
             return None;
         };
-        let layer = self.layers.get_mut(at)?;
+        let layer = self
+            .layers
+            .get_mut(at)
+            .filter(|_| self.unencrypted.as_ref() != Some(&sample.data))?;
         // Each group begins with a key frame, and frames build on the one before.
         let is_next = index == 0 || layer.expected == Some((group, index));
         layer.expected = Some((group, index + 1));
@@ -340,7 +351,7 @@ impl Converter {
         };
         self.audio_rate.add(sample.timestamp, sample.data.len());
         let first = *self.first_audio.get_or_insert(now);
-        let is_cached = now.duration_since(first) < CACHED_AUDIO;
+        let is_cached = !self.is_new && now.duration_since(first) < CACHED_AUDIO;
         (!is_cached).then(|| self.frame(0, 0, &sample, vec![Arc::from(&sample.data[..])], now))
     }
 

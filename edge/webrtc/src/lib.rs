@@ -36,6 +36,7 @@ mod measurement;
 mod notices;
 mod offer;
 mod offered_servers;
+mod onset;
 mod outbox;
 mod pacer;
 mod packetizer;

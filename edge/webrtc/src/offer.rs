@@ -22,7 +22,7 @@ const MAX_SECTIONS: usize = 65;
 
 /// The same for a [`Peer`](crate::Peer). LiveKit's SDKs add a section for each publication, and never reuse one.
 const MAX_PEER_OFFER: usize = 768 * 1024;
-const MAX_PEER_SECTIONS: usize = 160;
+const MAX_PEER_SECTIONS: usize = 256;
 
 /// How often packet loss and round trip are measured. Congestion costs audio until it is noticed.
 const STATS_INTERVAL: Duration = Duration::from_millis(250);

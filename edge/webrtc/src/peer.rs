@@ -151,7 +151,8 @@ impl Peer {
         mut view: watch::Receiver<View>,
     ) -> Result<(), OpenError> {
         let (server, stream, first) = (&self.server, self.new_stream(), *view.borrow_and_update());
-        let (lines, admitted) = (self.lines(sections)?, server.admit_viewer(permit)?);
+        let (lines, mut admitted) = (self.lines(sections)?, server.admit_viewer(permit)?);
+        admitted.decrypts = sections.is_encrypted;
         let mut playing = server
             .start_playing(admitted, &self.connection, stream.1, lines, first)
             .await?;
@@ -212,7 +213,11 @@ impl Peer {
         };
         Ok(Lines {
             video: find(&sections.video)?,
-            audio: find(&sections.audio)?,
+            // A client would try to decrypt a packet together with its copies.
+            audio: find(&sections.audio)?.map(|line| Line {
+                red: line.red.filter(|_| !sections.is_encrypted),
+                ..line
+            }),
         })
     }
 }

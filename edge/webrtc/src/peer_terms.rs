@@ -37,6 +37,8 @@ pub struct Sections {
     pub audio: Option<String>,
     /// That of its video.
     pub video: Option<String>,
+    /// The clients encrypt its frames.
+    pub is_encrypted: bool,
 }
 
 /// How a client's stream is published.

@@ -75,6 +75,9 @@ impl Receiver {
     /// `lines` may have a section more than before.
     pub(super) fn set(&mut self, lines: Lines, publishing: &Publishing) {
         self.lines = lines;
+        if self.is_video_muted && !publishing.is_video_muted {
+            self.key_frames = KeyFrameRequests::default();
+        }
         (self.is_audio_muted, self.is_video_muted) =
             (publishing.is_audio_muted, publishing.is_video_muted);
         let paused = publishing.paused_layers.iter().map(|name| Rid::from(*name));
@@ -137,6 +140,7 @@ impl Receiver {
     /// Asks the browser for a key frame if it is time.
     pub(super) fn request_key_frame(&mut self, rtc: &mut Rtc, now: Instant) {
         if let Some(video) = self.lines.video
+            && !self.is_video_muted
             && self.key_frames.poll(now)
         {
             // Fails before the first packet has come; the next frame asks again.

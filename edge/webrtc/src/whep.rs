@@ -34,6 +34,8 @@ pub(crate) struct Admitted {
     permit: Permit,
     seat: Seat,
     meter: Meter,
+    /// See [`Selection::decrypts`].
+    pub decrypts: bool,
 }
 
 impl Server {
@@ -60,6 +62,7 @@ impl Server {
         Ok(Admitted {
             seat: self.streams.admit_viewer(&permit)?,
             meter: self.streams.rooms.meter(&permit)?,
+            decrypts: false,
             permit,
         })
     }
@@ -71,6 +74,7 @@ impl Server {
             permit,
             seat,
             meter,
+            decrypts,
         }: Admitted,
         connection: &Connection,
         id: StreamId,
@@ -82,6 +86,7 @@ impl Server {
             audio: Some(AudioCodec::Opus),
             player,
             waits: true,
+            decrypts,
             ..Selection::permitted(&permit, None)?
         };
         let room = streams
@@ -90,11 +95,11 @@ impl Server {
             .map_err(WatchError::from)?;
         let feed = streams.feed(&selection, streams.limits.linger, RtcFeed::new)?;
         if let Some(catalog) = streams.catalog(&room, &selection.stream).await {
+            selection.check(&catalog)?;
             check_playable(&catalog.for_player(player), player).map_err(|why| match why {
                 Unplayable::Offer(why) => OpenError::Offer(why),
                 Unplayable::Stream(why) => OpenError::Unplayable(why),
             })?;
-            selection.check_transcoding(&catalog)?;
         }
         let viewer = RtcViewer::new(feed, seat, view);
         let feed_closed = viewer.feed_closed();

@@ -75,16 +75,30 @@ impl Server {
             reconnects: publishing.reconnects,
             source: publishing.source,
             overlap: OVERLAP,
+            is_encrypted: publishing.sections.is_encrypted,
+            is_prompt: connection.is_peer()
+                && (lines.iter().count() == 1 || publishing.is_video_muted),
         };
         let meter = self.streams.rooms.meter(&permit)?;
-        let admitted = self.streams.admit_publisher(permit, options).await?;
+        let (admission, started) = (
+            self.streams.admit_publisher(permit, options),
+            Instant::now(),
+        );
         let (frames, media) = mpsc::channel(MAX_WAITING);
         let mut receiver = Receiver::new(lines, frames);
         receiver.set(lines, publishing);
-        let session = connection
-            .attach(id, Side::Publisher(receiver), meter)
-            .await;
-        Ok(self.streams.tasks.spawn(run(admitted, media, session)))
+        let attachment = connection.attach(id, Side::Publisher(receiver), meter);
+        // A peer is connected and sends already, so its frames wait for the claim.
+        let (admitted, session) = if connection.is_peer() {
+            let session = attachment.await;
+            (admission.await?, session)
+        } else {
+            (admission.await?, attachment.await)
+        };
+        Ok(self
+            .streams
+            .tasks
+            .spawn(run(admitted, media, session, started)))
     }
 }
 
@@ -93,8 +107,8 @@ async fn run(
     admitted: Admitted,
     mut media: mpsc::Receiver<Received>,
     session: Remote,
+    started: Instant,
 ) -> Option<End> {
-    let started = Instant::now();
     let claimed = match admitted {
         Admitted::Claimed(publisher) => Ok(Some((*publisher, None))),
         Admitted::Takeover(takeover) => (takeover.complete(media.recv()).await)

@@ -350,7 +350,7 @@ impl Worker {
         let Some(viewer) = running.and_then(|running| running.viewer(stream)) else {
             return;
         };
-        for frame in viewer.recent() {
+        for frame in viewer.recent().into_iter().chain(viewer.onset(now)) {
             self.with(id, |session, outbox| {
                 session.write(stream, &frame, now, outbox)
             });

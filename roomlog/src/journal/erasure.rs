@@ -98,6 +98,7 @@ impl Journal {
         for event in &mut events {
             if self.is_erased_event(erasure, event) {
                 (event.identity, event.name) = (ERASED.into(), String::new());
+                event.livekit.clear();
                 if erasure.names_stream(&event.stream) {
                     event.stream = ERASED.into();
                 }

@@ -233,6 +233,7 @@ impl Journal {
             }
             attendee.joins = attendee.joins.saturating_add(1);
             attendee.joined_ms = event.at_ms;
+            attendee.livekit.clone_from(&event.livekit);
             if !event.name.is_empty() {
                 attendee.name.clone_from(&event.name);
             }
@@ -293,11 +294,16 @@ impl Journal {
                 identity: attendee.identity.clone(),
                 name: attendee.name.clone(),
                 stream: attendee.stream.clone(),
+                livekit: attendee.livekit.clone(),
                 edge: session.edge.clone(),
                 reason: reason.to_owned(),
                 ..RoomEvent::default()
             };
             self.push(now_ms, event);
+            // A track's ID is never used again.
+            if subject.0.starts_with(longspan_proto::livekit::TRACK_PREFIX) {
+                self.take_attendee(subject);
+            }
         }
     }
 
@@ -484,9 +490,9 @@ pub(crate) fn session_id(bytes: &[u8]) -> SessionId {
 
 fn event_cost(it: &RoomEvent) -> usize {
     let texts = [&it.identity, &it.name, &it.stream, &it.edge, &it.reason];
-    FIXED_COST + texts.map(String::len).iter().sum::<usize>()
+    FIXED_COST + it.livekit.len() + texts.map(String::len).iter().sum::<usize>()
 }
 
 fn attendee_cost(it: &Attendee) -> usize {
-    FIXED_COST + it.identity.len() + it.name.len() + it.stream.len()
+    FIXED_COST + it.identity.len() + it.name.len() + it.stream.len() + it.livekit.len()
 }

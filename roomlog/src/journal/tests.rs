@@ -444,3 +444,22 @@ fn events_name_their_class() {
         starts
     );
 }
+
+#[test]
+fn a_track_ends_with_its_description_and_leaves_no_attendee() {
+    let (mut journal, mut edge) = (Journal::new(1_000), reporter(1));
+    edge.push(RoomEvent {
+        stream: "@TR_1".into(),
+        livekit: "track".into(),
+        ..event("anna", false, 1_000)
+    });
+    let Request::Events(report) = edge.request() else {
+        panic!("no report")
+    };
+    let session = session_id(&report.session);
+    journal.report(1_000, report);
+    journal.lose(20_000, session);
+    let end = journal.events.back().unwrap();
+    assert_eq!((end.ends, &end.livekit[..]), (true, &b"track"[..]));
+    assert_eq!((journal.attendees.len(), journal.attendee_bytes), (0, 0));
+}

@@ -1,4 +1,4 @@
-// The classroom page and LiveKit's SDK share a room's roster.
+// The classroom page and LiveKit's SDK share a room's roster and chat.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -21,6 +21,15 @@ test("classroom", async (t) => {
     await is(teacher, "she is listed by name", "seen('#members [data-member=anna] .name') === 'ANNA'");
     assert.equal(await run(teacher, "seen('[data-member=ghost]')"), null);
     await world.becomes("[it.name for it in anna.room.remote_participants.values()]", ["LI"]);
+
+    await world.python('[await ghost.write("boo"), await anna.write("psst", destination_identities=["ghost"]), await anna.write("<b>hello")]');
+    await is(teacher, "her message arrives", "document.querySelector('#messages').textContent.includes('<b>hello')");
+    await click(teacher, "#tab-chat");
+    await run(teacher, "document.querySelector('#text').value = 'welcome'");
+    await click(teacher, "#compose button");
+    await world.becomes("ghost.texts", [["anna", "psst"], ["anna", "<b>hello"], ["li", "welcome"]]);
+    assert.doesNotMatch(world.longspan("message", "ls", "math", "--tenant", "school"), /psst|boo/);
+    await click(teacher, "#tab-hands");
 
     await world.python("anna.publish()");
     await world.plays("ghost", "anna/audio", "anna/video");

@@ -70,6 +70,17 @@ test("media", async (t) => {
     assert.equal(await world.python('viewer.heights["web/video"]'), 180);
   });
 
+  await t.test("a muted camera announces no video that audio would wait for, and a browser is allowed DTX", async (t) => {
+    const page = await world.page(t);
+    await page.eval(`join(${json(hk)}, ${json(world.token("quiet", "web"))}).then(() => room.localParticipant.setMicrophoneEnabled(true)).then(() => 0)`);
+    await within("DTX", () => page.eval('room.localParticipant.getTrackPublication("microphone").track.sender.getParameters().codecs.some((it) => /usedtx=1/.test(it.sdpFmtpLine))'));
+    await world.join(t, "anna", hk, world.token("quiet", "anna"));
+    await world.python('[await anna.show(is_muted=True), await anna.speak()]');
+    await page.plays("anna/audio");
+    const { streams } = await (await fetch(`${http}/rooms/quiet?token=${world.token("quiet", "viewer")}`)).json();
+    assert.deepEqual(streams.find(({ stream }) => stream === "anna").tracks.map(({ kind }) => kind), ["audio"]);
+  });
+
   await t.test("the ready-made conference holds a meeting with chat and a shared screen", async (t) => {
     const query = (url, identity) => new URLSearchParams({ url, token: world.token("music", identity) });
     const anna = await world.page(t, query(hk, "anna"));

@@ -41,7 +41,7 @@ test("rooms", async (t) => {
   await t.test("a refusal says why", async (t) => {
     const refused = (token, pattern) => assert.rejects(world.join(t, "nobody", hk, token), pattern);
     await refused(world.token("list", "eve", {}, { exp: 1 }), /expired/);
-    await refused(world.token("list", "eve", {}, { roomConfig: { agents: [{ agentName: "a" }] } }), /agent dispatch/);
+    await refused(world.token("list", "eve", {}, { roomConfig: { egress: { room: {} } } }), /automatic Egress/);
     assert.equal(await status(`/rtc/v1/validate?access_token=${world.token("list", "eve", {}, { tenant: "other" })}`), 403);
     assert.equal(await status(`/rtc/validate?access_token=${world.token("list", "eve")}&join_request=!`), 400);
     const headers = { authorization: `Bearer ${world.token("list", "eve")}` };
@@ -89,8 +89,10 @@ test("rooms", async (t) => {
     const token = world.token("law", "anna");
     await world.join(t, "anna", hk, token);
     await world.join(t, "ben", sg, world.token("law", "ben"));
-    const [microphone] = await world.python("anna.publish()");
+    const [microphone, camera, sid] = await world.python("[*await anna.publish(), anna.me.sid]");
     await world.plays("ben", "anna/audio", "anna/video");
+    await call("update_subscriptions", { room: "law", identity: "ben", track_sids: [camera], subscribe: false });
+    await world.becomes('[it.name for it in ben.room.remote_participants["anna"].track_publications.values() if it.subscribed]', ["microphone"]);
     const anna = { room: "law", identity: "anna" };
     assert.deepEqual((await call("list_participants", { room: "law" })).participants.map(({ identity, tracks }) => [identity, tracks?.length]), [["anna", 2], ["ben", undefined]]);
     assert.deepEqual(await call("get_participant", { room: "law", identity: "nobody" }), { error: "not_found" });
@@ -113,7 +115,7 @@ test("rooms", async (t) => {
       method: "POST", headers: { authorization: `Bearer ${world.token("law", "x", video)}`, "content-type": "application/json" }, body: "{}",
     })).json());
     assert.equal((await twirp("RoomService/ListRooms", { roomAdmin: true })).code, "permission_denied");
-    assert.equal((await twirp("Egress/ListEgress", {})).code, "unimplemented");
+    assert.equal((await twirp("Ingress/ListIngress", {})).code, "unimplemented");
     assert.ok((await twirp("RoomService/ListRooms", { roomList: true })).rooms.some(({ name }) => name === "law"));
 
     await call("remove_participant", anna);
@@ -127,6 +129,11 @@ test("rooms", async (t) => {
     const events = await world.python(`[webhook(${json(world.key.id)}, ${json(world.key.secret)}, *it) for it in ${json(requests)}]`);
     const ofAnna = events.filter(({ room, participant }) => room.name === "law" && participant?.identity === "anna");
     assert.deepEqual(new Set(ofAnna.map(({ event }) => event)), new Set(["participant_joined", "track_published", "track_unpublished", "participant_left"]));
+    assert.deepEqual(new Set(ofAnna.map(({ participant }) => participant.sid)), new Set([sid]));
+    for (const name of ["track_published", "track_unpublished"]) {
+      const tracks = ofAnna.filter(({ event }) => event === name).map(({ track }) => [track.source, track.sid]);
+      assert.deepEqual(tracks.sort(), [["CAMERA", camera], ["MICROPHONE", microphone]]);
+    }
   });
 
   await t.test("a client that ignores a mute or a removal is silenced all the same", async (t) => {

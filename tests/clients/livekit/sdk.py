@@ -9,10 +9,12 @@ import sys
 import time
 from collections import Counter
 
+import aiohttp
 import numpy as np
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 from livekit import api, rtc
+from livekit.protocol import agent
 
 RATE, WIDTH, HEIGHT = 48_000, 320, 180
 SOURCES = {rtc.TrackSource.SOURCE_SCREENSHARE: "screen", rtc.TrackSource.SOURCE_SCREENSHARE_AUDIO: "screen-audio"}
@@ -33,6 +35,10 @@ class Client:
         for name in ("reconnected", "participant_disconnected", "local_track_subscribed", "local_track_unpublished"):
             self.room.on(name, lambda *_, name=name: self.events.update([name]))
         self.room.register_byte_stream_handler("file", lambda reader, _: self.start(self.read_file(reader)))
+        self.texts, self.qualities = [], {}
+        self.room.on("connection_quality_changed", lambda who, it: self.qualities.update({who.identity: rtc.ConnectionQuality.Name(it)}))
+        for topic in ("lk.chat", "lk.transcription"):
+            self.room.register_text_stream_handler(topic, lambda *arguments: self.start(self.read_text(*arguments)))
 
     @property
     def me(self):
@@ -43,6 +49,14 @@ class Client:
 
     def receive(self, packet):
         self.data.append([packet.participant and packet.participant.identity, packet.topic, packet.data.decode()])
+
+    async def read_text(self, reader, sender):
+        self.texts.append([sender, await reader.read_all()])
+
+    async def write(self, text, topic="lk.chat", **options):
+        writer = await self.me.stream_text(topic=topic, **options)
+        await writer.write(text)
+        await writer.aclose()
 
     async def read_file(self, reader):
         digest = hashlib.sha256()
@@ -82,11 +96,14 @@ class Client:
         options = rtc.TrackPublishOptions(source=rtc.TrackSource.SOURCE_MICROPHONE, dtx=False)
         return (await self.me.publish_track(rtc.LocalAudioTrack.create_audio_track("microphone", microphone), options)).sid
 
-    async def show(self, codec="H264"):
+    async def show(self, codec="H264", is_muted=False):
         camera = rtc.VideoSource(WIDTH, HEIGHT)
         self.start(film(camera))
         options = rtc.TrackPublishOptions(source=rtc.TrackSource.SOURCE_CAMERA, video_codec=codec, simulcast=False)
-        return (await self.me.publish_track(rtc.LocalVideoTrack.create_video_track("camera", camera), options)).sid
+        track = rtc.LocalVideoTrack.create_video_track("camera", camera)
+        if is_muted:
+            track.mute()
+        return (await self.me.publish_track(track, options)).sid
 
     async def leave(self):
         for task in self.tasks:
@@ -108,21 +125,60 @@ async def hum(microphone):
         await microphone.capture_frame(rtc.AudioFrame(samples.tobytes(), RATE, 1, len(samples)))
 
 
-async def join(name, url, token, reads=True, **options):
+async def join(name, url, token, reads=True, key=None, **options):
+    if key:
+        options["encryption"] = rtc.E2EEOptions(rtc.KeyProviderOptions(shared_key=key.encode()))
     client = Client(reads)
     await client.room.connect(url, token, rtc.RoomOptions(**options))
     scope[name] = client
 
 
 async def call(url, key, secret, method, **fields):
-    """Returns the response of a RoomService method, or `{"error": CODE}`."""
+    """Returns the response of a RoomService method or of `SERVICE.METHOD`, or `{"error": CODE}`."""
     async with api.LiveKitAPI(url, key, secret) as server:
-        function = getattr(server.room, method)
+        service, _, method = method.rpartition(".")
+        function = getattr(getattr(server, service or "room"), method)
         request = next(iter(inspect.signature(function).parameters.values())).annotation
         try:
-            return await function(request(**fields))
+            return await (function(**fields) if request is str else function(request(**fields)))
         except api.TwirpError as error:
             return {"error": error.code}
+
+
+class Worker:
+    """Accepts every job, and joins its room as `name`."""
+
+    def __init__(self, name, url, token, agent_name):
+        self.jobs, self.tokens, self.is_registered = {}, [], False
+        self.task = asyncio.create_task(self.run(name, url, token, agent_name))
+        scope[f"{name}_worker"] = self
+
+    async def run(self, name, url, token, agent_name):
+        headers = {"Authorization": f"Bearer {token}"}
+        async with aiohttp.ClientSession() as http, http.ws_connect(f"{url}/agent", headers=headers) as socket:
+
+            def send(**message):
+                return socket.send_bytes(agent.WorkerMessage(**message).SerializeToString())
+
+            await send(register={"agent_name": agent_name})
+            await send(ping={})
+            async for frame in socket:
+                message = agent.ServerMessage.FromString(frame.data)
+                match message.WhichOneof("message"):
+                    case "pong":
+                        self.is_registered = True
+                        await asyncio.sleep(0.1)
+                        await send(ping={})
+                    case "availability":
+                        await send(availability={"job_id": message.availability.job.id, "available": True, "participant_identity": name})
+                    case "assignment":
+                        job = message.assignment.job
+                        await join(name, url, message.assignment.token)
+                        self.tokens.append(message.assignment.token)
+                        self.jobs[job.id] = [job.room.name, job.metadata]
+                    case "termination":
+                        await scope[name].leave()
+                        del self.jobs[message.termination.job_id]
 
 
 def webhook(key, secret, body, authorization):
@@ -150,5 +206,5 @@ async def main():
         tasks.append(asyncio.create_task(evaluate(*json.loads(line))))
 
 
-scope = {"join": join, "call": call, "webhook": webhook, "rtc": rtc, "true": True, "false": False}
+scope = {"join": join, "Worker": Worker, "call": call, "webhook": webhook, "rtc": rtc, "true": True, "false": False}
 asyncio.run(main())

@@ -1,12 +1,17 @@
 //! LiveKit's protocol: a client's query, its SDP and its data packets.
 
-use livekit_protocol::{ParticipantInfo, ParticipantPermission};
+use livekit_protocol::{DataPacket, ParticipantInfo, ParticipantPermission};
 use longspan_access::grants::Grants;
-use longspan_livekit::{data::Sender, join::Join, sdp};
+use longspan_livekit::{data::Sender, join::Join, sdp, texts::Texts};
+use longspan_proto::{ids::Room, room_title::title_of};
+use prost::Message;
 
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let _ = Join::parse(&text);
+    if let Ok(room) = Room::titled(&text) {
+        assert_eq!(title_of(&room), text);
+    }
 
     let sections = sdp::sections(&text);
     let narrowed = sdp::receiving_only_in(&text, |_| false);
@@ -23,4 +28,8 @@ pub fn run(data: &[u8]) {
         ..ParticipantInfo::default()
     };
     let _ = Sender::default().accept(data, true, &sender, &Grants::All);
+    let (mut texts, mut rest) = (Texts::default(), data);
+    while let Ok(packet) = DataPacket::decode_length_delimited(&mut rest) {
+        texts.read(packet);
+    }
 }

@@ -5,8 +5,8 @@ use std::{net::SocketAddr, sync::Arc};
 use longspan_proto::{
     LEADER_METADATA,
     control::{
-        ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest, Done,
-        FindRecordingsRequest, FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring,
+        AgentJobs, AgentWorker, ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest,
+        Done, FindRecordingsRequest, FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring,
         PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, RoomActions,
         RoomServiceReply, RoomServiceRequest, StreamKeyReply, StreamKeyRequest, StreamState,
         ToNode, TranscodesReply, TranscodesRequest, VerifyTokenReply, VerifyTokenRequest,
@@ -150,6 +150,10 @@ impl Nodes for Service {
 
     async fn room_service(&self, _: Request<RoomServiceRequest>) -> Reply<RoomServiceReply> {
         Err(Status::unimplemented("room_service"))
+    }
+
+    async fn agents(&self, _: Request<AgentWorker>) -> Reply<AgentJobs> {
+        Err(Status::unimplemented("agents"))
     }
 
     async fn verify_token(&self, _: Request<VerifyTokenRequest>) -> Reply<VerifyTokenReply> {

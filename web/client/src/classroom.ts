@@ -107,15 +107,25 @@ export function allowAudio(from: State, member: string, audio: boolean): Typed<S
 
 /**
  * The name of the stream that a member publishes on stage. Characters that are invalid in a stream name are escaped
- * as `~` and two hexadecimal digits per UTF-8 byte.
+ * as `~` and two hexadecimal digits per UTF-8 byte. A name that would be too long ends in `~h` and a hash.
  */
-export const streamOf = (member: string) => Array.from(new TextEncoder().encode(member), (byte, i) => {
+export const streamOf = (member: string) => streamWith(member, "");
+/** The same with a suffix, such as `-screen`. */
+export function streamWith(member: string, suffix: string): string {
+  const name = escaped(member);
+  if (name.length + suffix.length <= 128) return name + suffix;
+  // FNV-1a.
+  const step = (hash: bigint, byte: number) => BigInt.asUintN(64, (hash ^ BigInt(byte)) * BigInt("0x100000001b3"));
+  const hash = new TextEncoder().encode(member).reduce(step, BigInt("0xcbf29ce484222325"));
+  return `${name.slice(0, 90)}~h${hash.toString(16).padStart(16, "0")}${suffix}`;
+}
+const escaped = (member: string) => Array.from(new TextEncoder().encode(member), (byte, i) => {
   const character = String.fromCharCode(byte);
   // Names that begin with @ are reserved.
   return /[\w.-]/.test(character) || (character === "@" && i > 0) ? character : `~${byte.toString(16).padStart(2, "0")}`;
 }).join("");
 /** The stream of the screen that a member shares. */
-export const screenOf = (member: string) => `${streamOf(member)}-screen`;
+export const screenOf = (member: string) => streamWith(member, "-screen");
 
 export const ask = (body: Poll | null) => state("poll", "poll/open", body);
 export const vote = (member: string, body: Vote) => state("vote", `vote/${member}`, body);

@@ -36,8 +36,8 @@ export class Backbone {
     const it = new Backbone();
     it.data = await mkdtemp(join(tmpdir(), "longspan-client-"));
     const args = ["up", "-o", "json", "--port-base", "auto", "--no-sample", "--regions", regions.join(","), "--data-dir", it.data, ...options];
-    // The tests of transcoding switch it on.
-    it.process = spawn(BINARY, args, { env: { LONGSPAN_TRANSCODING_JOBS: "0", ...process.env }, stdio: ["ignore", "pipe", "ignore"] });
+    // As on edges that `join` makes. The tests of transcoding switch that on.
+    it.process = spawn(BINARY, args, { env: { LONGSPAN_TRANSCODING_JOBS: "0", LONGSPAN_AUTH_STREAMS_END: "true", ...process.env }, stdio: ["ignore", "pipe", "ignore"] });
     it.ended = new Promise((resolve) => it.process.on("exit", resolve));
     const ready = new Promise((resolve, reject) => {
       it.process.on("error", reject);

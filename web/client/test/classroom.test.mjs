@@ -58,6 +58,7 @@ test("the largest bodies fit into a message", () => {
 
 test("a member's stream has its name, written so that every name is possible", () => {
   const { screenOf, streamOf } = classroom;
+  assert.equal(streamOf("a".repeat(129)), `${"a".repeat(90)}~hba20d66a82fdb40c`);
   assert.deepEqual(["ms-li", "anna@school.example", "m-0123456789abcdef"].map(streamOf), ["ms-li", "anna@school.example", "m-0123456789abcdef"]);
   assert.deepEqual([streamOf("李"), streamOf("@room"), streamOf("a b"), streamOf("a~20b"), screenOf("anna")], ["~e6~9d~8e", "~40room", "a~20b", "a~7e20b", "anna-screen"]);
 });

@@ -23,5 +23,5 @@ export async function useMinio(backbone, country, undo) {
   backbone.longspan("recording", "store", "set", "main", "--endpoint", `http://${address}`, "--bucket", "lessons", "--country", country,
     "--access-key", "longspan", "--secret-key-file", join(folder, "secret"));
   const objects = async () => (await readdir(bucket, { recursive: true }).catch(() => ["changing/xl.meta"])).filter((file) => file.endsWith("/xl.meta")).map((file) => file.slice(0, -8));
-  return { objects };
+  return { objects, s3: { endpoint: `http://${address}`, bucket: "lessons", access_key: "longspan", secret } };
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CHECK_MS, MAX_STILL_MS, Silence, SILENCE_MS } from "../dist/media/silence.js";
+import { CHECK_MS, DTX_MS, MAX_STILL_MS, Silence, SILENCE_MS } from "../dist/media/silence.js";
 import { Rtt } from "../dist/rtt.js";
 
 const END_MS = 60_000;
@@ -25,4 +25,12 @@ test("a still screen without audio is silent only in its first pause, and when i
 test("the end of audio or of moving video is noticed at once", () => {
   assert.deepEqual(silences(1_000, END_MS), [END_MS + SILENCE_MS]);
   assert.deepEqual(silences(40), [END_MS + SILENCE_MS]);
+});
+
+test("a silent microphone may lose two packets", () => {
+  const silence = new Silence(new Rtt());
+  const check = (continuous) => silence.check({ continuous, video: 0 });
+  [900, 1_800, 1_800, 1_803].forEach(check);
+  for (let ms = CHECK_MS; ms < SILENCE_MS + DTX_MS; ms += CHECK_MS) assert.equal(check(1_803), null);
+  assert.equal(check(1_803), "silent");
 });

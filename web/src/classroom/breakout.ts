@@ -1,6 +1,6 @@
 // Breakout rooms are groups within the main room, because a token is valid for one room only. Pure.
 
-import { breakoutOf, seatOf, streamOf } from "../../client/src/classroom";
+import { breakoutOf, seatOf, streamWith } from "../../client/src/classroom";
 import type { Client } from "../../client/src/index";
 
 export interface Group {
@@ -30,6 +30,6 @@ export function seatFor(state: Client["state"], names: readonly string[]): Group
 }
 
 /** A member's stream in a group; 0: in the main room. `~g` is no escape, so no member has such a name. */
-export const streamIn = (member: string, group: number) => streamOf(member) + (group > 0 ? `~g${group}` : "");
-export const screenIn = (member: string, group: number) => `${streamIn(member, group)}-screen`;
+export const streamIn = (member: string, group: number, suffix = "") => streamWith(member, (group > 0 ? `~g${group}` : "") + suffix);
+export const screenIn = (member: string, group: number) => streamIn(member, group, "-screen");
 export const isOfGroup = (stream: string) => /~g\d+(-screen)?$/.test(stream);

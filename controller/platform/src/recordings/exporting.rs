@@ -9,8 +9,8 @@ use longspan_api::{self as api, ExportState, RecordingState, RoomEventType};
 use longspan_clock::unix_ms;
 use longspan_core::state::{jobs::RoomActivity, query};
 use longspan_proto::{
-    control::{Bucket, Job, JobStatus, StoredExport, StoredRecording, job::Task},
-    features::SLIDES,
+    control::{Bucket, ExportCopy, Job, JobStatus, StoredExport, StoredRecording, job::Task},
+    features::{LIVEKIT_APPS, SLIDES},
     ids::{NodeId, Tenant},
 };
 use longspan_store::Author;
@@ -28,7 +28,7 @@ use crate::{
 };
 
 // limit: exports that wait or run | tenant | A further one is refused
-const MAX_PENDING: usize = 1_000;
+pub(super) const MAX_PENDING: usize = 1_000;
 /// An export fails when this many edges have not completed it.
 const ATTEMPTS: u32 = 5;
 
@@ -89,7 +89,10 @@ pub(super) fn next_exports(
         let able = free
             .iter()
             .copied()
-            .filter(|edge| obstacle(edge, need).is_none());
+            .filter(|edge| obstacle(edge, need).is_none())
+            .filter(|edge| {
+                recording.progress.egress.is_none() || LIVEKIT_APPS.is_in(edge.info.features)
+            });
         if let Some(chosen) = choose(able, need, &[]) {
             free.retain(|edge| edge.info.id != chosen.info.id);
             starts.insert(recording.id.clone(), chosen.info.id.clone());
@@ -118,18 +121,23 @@ impl Recording {
         edges.get(&worker.edge)?.status(&id)
     }
 
-    pub(super) fn export_job(&self, bucket: Option<&Bucket>) -> Option<(NodeId, Job)> {
+    pub(super) fn export_job(
+        &self,
+        bucket: Option<&Bucket>,
+        copy: Option<ExportCopy>,
+    ) -> Option<(NodeId, Job)> {
         let (worker, id) = self.export_job_id()?;
         let (number, bytes) = (worker.since_ms, 0);
         let task = Some(Task::Export(StoredRecording {
             export: Some(StoredExport { number, bytes }),
+            copy,
             ..self.stored(bucket)
         }));
         Some((worker.edge.clone(), Job { id, task }))
     }
 
     /// Why no edge can export it, even one that is busy now.
-    fn lacks_exporter(&self, room: &RoomActivity, edges: &Edges) -> Option<String> {
+    pub(super) fn lacks_exporter(&self, room: &RoomActivity, edges: &Edges) -> Option<String> {
         let room = self.working_room(room);
         let need = self.need(&room, false);
         let lacks = edges.values().all(|edge| obstacle(edge, need).is_some());
@@ -184,6 +192,7 @@ impl Recording {
                 export.source_bytes = edge.map_or(export.source_bytes, |_| self.progress.bytes);
             }
         }
+        self.advance_egress(facts.room, &mut export);
         match (export.bytes, &export.failure) {
             (0, None) => {}
             (0, Some(_)) => self.announce(facts, RoomEventType::RecordingExportFailed),

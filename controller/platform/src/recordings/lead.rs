@@ -64,6 +64,7 @@ impl Work for Recording {
                     }
                     _ => None,
                 };
+                payload.data.livekit = self.egress_event(&event.kind);
                 payload.data.class.clone_from(&self.progress.class);
                 payload.data.recording = Some(self.id.clone());
                 if let RoomEventType::RecordingReady
@@ -99,7 +100,13 @@ impl Feature for Recordings {
     }
 
     fn has_secrets(&self) -> Result<bool, Error> {
-        Ok(self.stores.view()?.count(None) > 0)
+        let has_stores = self.stores.view()?.count(None) > 0;
+        Ok(has_stores
+            || self
+                .all
+                .view()?
+                .find(WORKING)
+                .any(|(_, it)| it.progress.egress.is_some()))
     }
 
     async fn start(&self) -> Result<bool, Error> {
@@ -211,7 +218,9 @@ impl Feature for Recordings {
         let mut jobs = self.board.edges(|edges| recording.witness_jobs(edges));
         if let Ok(own) = bucket(&recording.store) {
             jobs.extend(recording.jobs(own.as_ref()));
-            jobs.extend(recording.export_job(own.as_ref()));
+            if let Some(copy) = self.export_copy(recording, round.cipher.as_ref()) {
+                jobs.extend(recording.export_job(own.as_ref(), copy));
+            }
             let other = recording.progress.moving.as_ref();
             let other = other.and_then(|other| bucket(&other.store).ok());
             jobs.extend(other.and_then(|other| recording.move_job([own.as_ref(), other.as_ref()])));
@@ -290,7 +299,7 @@ impl Recordings {
                     false => format!("the residency that ended {} was undone", ended.id),
                 },
             };
-            if let Err(why) = self.try_to_start(&ended.name(), Some(&author)).await {
+            if let Err(why) = self.try_to_start(&ended.name(), Some(&author), None).await {
                 tracing::debug!(room = %ended.name(), %why, "cannot start a recording");
             }
         });
@@ -299,7 +308,7 @@ impl Recordings {
     }
 
     async fn start_by_policy(&self, room: &RoomName) {
-        if let Err(why) = self.try_to_start(room, None).await {
+        if let Err(why) = self.try_to_start(room, None, None).await {
             tracing::debug!(%room, %why, "cannot start a recording");
         }
     }

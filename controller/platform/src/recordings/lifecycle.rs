@@ -178,6 +178,7 @@ impl Recording {
             self.progress.is_purged = self.progress.recorders.is_empty();
             self.progress.published.clear();
             self.progress.export = None;
+            self.progress.egress = None;
             (self.progress.moving.iter_mut()).for_each(|other| other.unwanted_ms = now_ms);
         }
     }

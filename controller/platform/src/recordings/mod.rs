@@ -6,12 +6,13 @@
 //! * `rules`: what edges need without a controller. `adoption`, `outage`: what they have done meanwhile.
 //! * `policies`, `stores`: settings. `directories`: which edge has the only copy.
 //! * `links`: what replays are requested with. `view`: for the operator API.
-//! * `exporting`: as one file. `deck`, `decks`: slides, which share the stores.
+//! * `exporting`: as one file. `egress`: for LiveKit's API. `deck`, `decks`: slides, which share the stores.
 
 mod adoption;
 mod deck;
 mod decks;
 mod directories;
+mod egress;
 mod exporting;
 mod finishing;
 mod lead;
@@ -53,7 +54,7 @@ use self::{
     adoption::Receipt,
     deck::Deck,
     directories::Directory,
-    recording::{Facts, Progress, Recording},
+    recording::{Egress, Facts, Progress, Recording},
     stores::Store,
 };
 pub use self::{decks::Decks, links::LinkError, policies::Policy};
@@ -274,17 +275,27 @@ impl Recordings {
 
     /// Starts to record a room, unless it is being recorded.
     pub async fn start(&self, room: &RoomName, author: &Author) -> Result<api::Recording, Error> {
+        self.get(&self.start_for(room, author, None).await?, None)
+            .await
+    }
+
+    async fn start_for(
+        &self,
+        room: &RoomName,
+        author: &Author,
+        egress: Option<&Egress>,
+    ) -> Result<String, Error> {
         self.board.await_reports(&self.cx.backbone).await?;
         let mut checks = 0;
         let id = loop {
-            match self.try_to_start(room, Some(author)).await {
+            match self.try_to_start(room, Some(author), egress).await {
                 Err(Error::Unavailable(_)) if checks < CHECKS => checks += 1,
                 result => break result?,
             }
             sleep(CHECK).await;
         };
         self.board.wake();
-        self.get(&id, None).await
+        Ok(id)
     }
 
     /// Returns the ID of the recording in progress. Without an author a policy starts it: then a recording that cannot
@@ -293,6 +304,7 @@ impl Recordings {
         &self,
         name: &RoomName,
         author: Option<&Author>,
+        egress: Option<&Egress>,
     ) -> Result<String, Error> {
         let (room, suffix) = (&self.activity(name).await?, hex(&random::<3>()?));
         let is_packed = self
@@ -313,6 +325,17 @@ impl Recordings {
             if let Some(running) = of_room(&all, name)
                 .find(|other| other.progress.ended_ms == 0 && !other.progress.is_orphaned)
             {
+                if let Some((egress, author)) = egress.zip(author) {
+                    let mut running = Recording::clone(running);
+                    self.add_egress(&all, &mut running, room, egress)?;
+                    tx.audit(
+                        author,
+                        Recording::KIND,
+                        format!("{} of {name}", running.id),
+                        "exported",
+                    );
+                    self.save(tx, &running)?;
+                }
                 return Ok((running.id.clone(), None));
             }
             let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&name.tenant)?);
@@ -333,6 +356,9 @@ impl Recordings {
                 }
                 Ok::<_, Error>(new)
             })?;
+            if let Some(egress) = egress {
+                self.add_egress(&all, &mut new, room, egress)?;
+            }
             new.progress.class = self.classes.running(name);
             self.use_policy(tx, name)?;
             if let Some(author) = author {

@@ -22,6 +22,8 @@ pub(super) const MAX_MS: u64 = 24 * 3_600_000;
 /// How long an edge that is gone is waited for.
 pub(super) const GONE_MS: u64 = 7 * 24 * 3_600_000;
 
+pub(super) const ENCRYPTED: &str = "end-to-end encrypted streams cannot be recorded";
+
 /// One recording of a room.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Recording {
@@ -228,6 +230,9 @@ pub struct Progress {
     /// Its export, if one was requested.
     #[serde(skip_serializing_if = "is_default")]
     pub export: Option<Export>,
+    /// LiveKit's Egress has requested that export.
+    #[serde(skip_serializing_if = "is_default")]
+    pub egress: Option<Box<Egress>>,
     /// Edges have recorded some of it without a controller.
     #[serde(skip_serializing_if = "is_default")]
     pub outage: Option<Outage>,
@@ -261,6 +266,22 @@ pub struct Export {
     pub bytes: u64,
     /// Why it has failed.
     pub failure: Option<String>,
+}
+
+/// The file that LiveKit's Egress has requested.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Egress {
+    /// Its path.
+    pub key: String,
+    /// The URL of the tenant's bucket; empty: the file is only the recording's export.
+    pub url: String,
+    /// Of that bucket; empty if no store tells it.
+    pub country: String,
+    /// The bucket's name, region, access key and secret key as JSON, until the export has ended.
+    pub credentials: Option<crate::vault::Sealed>,
+    /// The file's size, or why there is none. Later exports do not change it.
+    pub outcome: Option<Result<u64, String>>,
 }
 
 /// One generation of a stream.
@@ -397,6 +418,14 @@ impl Recording {
     pub fn was_unobserved(&self) -> bool {
         let outage = self.progress.outage.as_ref();
         outage.is_some_and(|outage| outage.reports.values().all(|is_whole| !is_whole))
+    }
+
+    /// Whether a stream that it should have is end-to-end encrypted.
+    pub fn has_encrypted_stream(&self) -> bool {
+        self.progress
+            .published
+            .iter()
+            .any(|it| it.publication.is_encrypted)
     }
 
     /// Its export, while that waits or runs.

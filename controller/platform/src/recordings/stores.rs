@@ -57,27 +57,31 @@ impl Resource for Store {
 }
 
 impl Store {
-    /// What edges are sent.
     pub fn bucket(&self, secret_key: String) -> Bucket {
-        let RecordingStore {
-            endpoint, bucket, ..
-        } = &self.settings;
-        Bucket {
-            url: match self.settings.virtual_hosted {
-                _ if self.settings.custom_domain => endpoint.clone(),
-                true => endpoint.replacen("://", &format!("://{bucket}."), 1),
-                false => format!("{endpoint}/{bucket}"),
-            },
-            name: bucket.clone(),
-            prefix: self.settings.prefix.clone(),
-            region: self.settings.region.clone(),
-            access_key: self.settings.access_key.clone(),
-            secret_key,
-        }
+        bucket_of(&self.settings, secret_key)
     }
 }
 
-fn parse(request: &RecordingStoreRequest) -> Result<RecordingStore, String> {
+/// What edges are sent.
+pub(super) fn bucket_of(settings: &RecordingStore, secret_key: String) -> Bucket {
+    let RecordingStore {
+        endpoint, bucket, ..
+    } = settings;
+    Bucket {
+        url: match settings.virtual_hosted {
+            _ if settings.custom_domain => endpoint.clone(),
+            true => endpoint.replacen("://", &format!("://{bucket}."), 1),
+            false => format!("{endpoint}/{bucket}"),
+        },
+        name: bucket.clone(),
+        prefix: settings.prefix.clone(),
+        region: settings.region.clone(),
+        access_key: settings.access_key.clone(),
+        secret_key,
+    }
+}
+
+pub(super) fn parse(request: &RecordingStoreRequest) -> Result<RecordingStore, String> {
     let trimmed = |it: &str| it.trim().trim_matches('/').to_owned();
     let store = RecordingStore {
         name: NodeId::new(&request.name)

@@ -51,6 +51,8 @@ impl Webhooks {
             let (tenant, webhook) = self.find(Some(&room.tenant), id).await?;
             if webhook.is_disabled {
                 return Err(not_found(id));
+            } else if webhook.livekit_key.is_some() && super::livekit::has_track_events(event) {
+                return Ok(());
             }
             let (delivery, requested) = self
                 .attempt(&tenant, &webhook, event, REQUEST_TIMEOUT)

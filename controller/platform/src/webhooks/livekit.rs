@@ -5,10 +5,17 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{Request, header};
 use jsonwebtoken::{EncodingKey, Header};
+use livekit_protocol::{WebhookEvent, participant_info::Kind};
 use longspan_api::{RoomEvent, RoomEventType};
 use longspan_clock::unix_seconds;
 use longspan_core::state::query;
-use longspan_proto::{features::LIVEKIT, ids::Tenant, livekit::room_sid};
+use longspan_proto::{
+    features::LIVEKIT,
+    ids::Tenant,
+    livekit::{room_sid, sid},
+    room_title::title_of,
+};
+use prost::Message;
 use serde_json::{Value, json};
 
 use super::Webhooks;
@@ -70,10 +77,20 @@ impl Webhooks {
     }
 }
 
+/// Whether it is about the stream of a LiveKit client, whose tracks are reported instead.
+pub(super) fn has_track_events(event: &RoomEvent) -> bool {
+    matches!(
+        event.kind,
+        RoomEventType::StreamStarted | RoomEventType::StreamEnded
+    ) && !event.data.livekit.is_empty()
+}
+
 /// An event that LiveKit lacks keeps its name, with `_` for the dot.
 fn payload(event: &RoomEvent) -> Value {
     let data = &event.data;
+    let own = WebhookEvent::decode(&data.livekit[..]).unwrap_or_default();
     let name = match &event.kind {
+        _ if !own.event.is_empty() => own.event,
         RoomEventType::RoomEnded => "room_finished".to_owned(),
         RoomEventType::StreamStarted => "track_published".to_owned(),
         RoomEventType::StreamEnded => "track_unpublished".to_owned(),
@@ -83,14 +100,25 @@ fn payload(event: &RoomEvent) -> Value {
         "event": name,
         "id": event.id,
         "createdAt": (data.at_ms / 1_000).to_string(),
-        "room": {"sid": room_sid(&data.tenant, &data.room), "name": data.room},
+        "room": {"sid": room_sid(&data.tenant, &data.room), "name": title_of(&data.room)},
     });
     if let Some(identity) = &data.identity {
         let name = data.name.as_deref().unwrap_or_default();
-        payload["participant"] = json!({"identity": identity, "name": name});
+        let (sid, kind) = own.participant.map_or_else(
+            || (sid("PA", identity), Kind::Ingress),
+            |it| (it.sid.clone(), it.kind()),
+        );
+        payload["participant"] =
+            json!({"sid": sid, "kind": kind, "identity": identity, "name": name});
     }
-    if let Some(stream) = &data.stream {
-        payload["track"] = json!({"name": stream, "stream": stream});
+    if let Some(egress) = own.egress_info {
+        payload["egressInfo"] = json!(egress);
+    }
+    if let Some(track) = own.track {
+        payload["track"] = json!(track);
+    } else if let Some(stream) = &data.stream {
+        payload["track"] =
+            json!({"sid": sid("TR", &format!("{stream} VIDEO")), "name": stream, "stream": stream});
     }
     payload
 }

@@ -14,17 +14,20 @@ use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{Request, header};
+use livekit_protocol::{ParticipantInfo, WebhookEvent};
 use longspan_api as api;
 use longspan_clock::unix_ms;
 use longspan_proto::{
     control::RoomEvent,
     ids::{RoomName, Tenant},
+    livekit::TRACK_PREFIX,
     text::hex,
     time::Utc,
 };
 use longspan_store::{Author, Collection, Resource};
 use metrics::counter;
 use parking_lot::Mutex;
+use prost::Message;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::dispatch::{Delivery, Source, dispatch};
@@ -300,11 +303,25 @@ pub(crate) fn count(result: &'static str, events: u64) {
 /// An event as the API and webhooks have it.
 pub(crate) fn payload(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
     let text = |text: String| Some(text).filter(|it| !it.is_empty());
-    let (stream, identity) = (text(event.stream), text(event.identity));
+    let mut participant = ParticipantInfo::decode(event.livekit)
+        .ok()
+        .filter(|it| !it.sid.is_empty());
+    let (track, is_track) = (
+        participant.as_mut().and_then(|it| it.tracks.pop()),
+        event.stream.starts_with(TRACK_PREFIX),
+    );
+    let stream = if is_track {
+        track.as_ref().map(|it| it.stream.clone())
+    } else {
+        text(event.stream)
+    };
+    let identity = text(event.identity);
     api::RoomEvent {
         id: format!("evt_{}_{}", &hashed(&room.to_string())[..16], event.seq),
         seq: event.seq,
         kind: match (&stream, &identity, event.ends) {
+            (.., false) if is_track => api::RoomEventType::TrackPublished,
+            (.., true) if is_track => api::RoomEventType::TrackUnpublished,
             (Some(_), _, false) => api::RoomEventType::StreamStarted,
             (Some(_), _, true) => api::RoomEventType::StreamEnded,
             (None, Some(_), false) => api::RoomEventType::ParticipantJoined,
@@ -329,6 +346,12 @@ pub(crate) fn payload(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
             gaps: None,
             missing_ms: None,
             restream: None,
+            livekit: WebhookEvent {
+                participant,
+                track,
+                ..WebhookEvent::default()
+            }
+            .encode_to_vec(),
         },
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use jsonwebtoken::{Algorithm, DecodingKey, jwk::AlgorithmParameters, jwk::Jwk};
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, jwk::AlgorithmParameters, jwk::Jwk};
 use longspan_proto::{
     control::{Keyring, UserKey, user_key::Material},
     ids::Tenant,
@@ -29,8 +29,8 @@ pub(super) struct Key {
     pub id: String,
     /// The only tenant that it signs for; none: any.
     pub tenant: Option<Tenant>,
-    /// It may call LiveKit's server API.
-    pub server_api: bool,
+    /// Its secret, if it may call LiveKit's server API.
+    pub server_api: Option<EncodingKey>,
     algorithm: Algorithm,
     pub key: DecodingKey,
 }
@@ -62,7 +62,7 @@ pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
         _ => Ok(Key {
             id: id.clone(),
             tenant: None,
-            server_api: false,
+            server_api: None,
             algorithm: Algorithm::HS256,
             key: DecodingKey::from_secret(secret.as_bytes()),
         }),
@@ -96,7 +96,12 @@ impl Key {
         Some(Key {
             id: sent.id.clone(),
             tenant,
-            server_api: sent.server_api,
+            server_api: match &sent.material {
+                Some(Material::Secret(secret)) if sent.server_api => {
+                    Some(EncodingKey::from_secret(secret.as_bytes()))
+                }
+                _ => None,
+            },
             algorithm,
             key,
         })

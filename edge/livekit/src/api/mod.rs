@@ -1,7 +1,8 @@
-//! The server API, `RoomService`. A controller authorizes and audits each call, and performs those about rooms.
+//! The server API. A controller authorizes and audits each call, and performs those about rooms, Egress and agents.
 //! While none answers, the edge authorizes the calls about participants and `DeleteRoom`.
 
 mod participants;
+mod passed;
 mod twirp;
 
 use std::{sync::Arc, time::Duration};
@@ -14,9 +15,12 @@ use livekit_protocol::{
 use longspan_access::auth::{Denied, MAX_TOKEN};
 use longspan_proto::{
     control::{RoomServiceReply, RoomServiceRequest},
+    features::LIVEKIT_APPS,
     livekit::room_sid,
+    room_title::title_of,
 };
 use longspan_rooms::{controller, moderation::Moderation};
+use prost::Message;
 
 use crate::Service;
 
@@ -43,7 +47,9 @@ fn about(room: &str) -> RoomServiceRequest {
 fn rooms(reply: RoomServiceReply) -> impl Iterator<Item = Room> {
     reply.rooms.into_iter().map(move |room| Room {
         sid: room_sid(&reply.tenant, &room.room),
-        name: room.room,
+        name: title_of(&room.room),
+        empty_timeout: room.empty_timeout_s,
+        departure_timeout: room.departure_timeout_s,
         metadata: room.metadata,
         max_participants: room.max_participants,
         creation_time: (room.created_ms / 1_000) as i64,
@@ -59,15 +65,18 @@ impl Service {
     /// Serves a call, and returns its encoded response.
     pub async fn call(&self, call: Call<'_>) -> Result<Vec<u8>, TwirpError> {
         if call.service != "livekit.RoomService" {
-            return Err(unsupported(&format!("the service {}", call.service)));
+            return self.pass_on(call).await;
         }
         match call.method {
             "CreateRoom" => {
                 let request: CreateRoomRequest = call.request()?;
-                if request.egress.is_some() || !request.agents.is_empty() {
-                    return Err(unsupported("Egress or agent dispatch"));
+                if request.egress.is_some() {
+                    return Err(unsupported("automatic Egress; use a recording policy"));
+                } else if !request.agents.is_empty() {
+                    self.check_apps()?;
                 }
                 let settings = RoomServiceRequest {
+                    body: request.encode_to_vec().into(),
                     metadata: Some(request.metadata).filter(|it| !it.is_empty()),
                     max_participants: Some(request.max_participants).filter(|it| *it > 0),
                     ..about(&request.name)
@@ -156,6 +165,15 @@ impl Service {
                         .await?,
                 )
             }
+            "UpdateSubscriptions" => {
+                self.check_apps()?;
+                let request: livekit_protocol::UpdateSubscriptionsRequest = call.request()?;
+                self.enter(call, &request.room, &request.identity)
+                    .await?
+                    .subscribe(request)
+                    .await?;
+                call.response(&livekit_protocol::UpdateSubscriptionsResponse {})
+            }
             "SendData" => {
                 let request: livekit_protocol::SendDataRequest = call.request()?;
                 self.enter(call, &request.room, "")
@@ -166,6 +184,13 @@ impl Service {
             }
             other => Err(unsupported(&format!("the method {other}"))),
         }
+    }
+
+    fn check_apps(&self) -> Result<(), TwirpError> {
+        let why = "this call is off until all nodes are upgraded; see longspan status";
+        self.has(LIVEKIT_APPS)
+            .then_some(())
+            .ok_or_else(|| TwirpError::new("unavailable", why))
     }
 
     async fn set_room(
@@ -192,7 +217,7 @@ impl Service {
                 reply => return reply.map(Authorized::ByController),
             }
         }
-        let room = longspan_proto::ids::Room::new(&room)
+        let room = longspan_proto::ids::Room::titled(&room)
             .map_err(|why| TwirpError::new("invalid_argument", why))?;
         let (token, ends) = (call.token.unwrap_or_default(), call.method == "DeleteRoom");
         let denied = match self.streams.rooms.authorize_call(token, &room, ends).await {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use livekit_protocol::{
     DataPacket, MuteRoomTrackRequest, MuteRoomTrackResponse, ParticipantInfo, SendDataRequest,
-    UpdateParticipantRequest, UserPacket,
+    UpdateParticipantRequest, UpdateSubscriptionsRequest, UserPacket,
     data_packet::{Kind, Value},
 };
 use longspan_access::auth::MAX_IDENTITY;
@@ -97,9 +97,11 @@ impl Service {
                 false => reply.user,
             },
         };
-        if let (Ok(tenant), Ok(room), false) =
-            (reply.tenant.parse(), room.parse(), reply.rooms.is_empty())
-        {
+        if let (Ok(tenant), Ok(room), false) = (
+            reply.tenant.parse(),
+            longspan_proto::ids::Room::titled(room),
+            reply.rooms.is_empty(),
+        ) {
             let room = self
                 .streams
                 .rooms
@@ -214,6 +216,12 @@ impl Visit<'_> {
                 .await?
                 .info),
         }
+    }
+
+    pub async fn subscribe(&self, request: UpdateSubscriptionsRequest) -> Result<(), TwirpError> {
+        self.ask_about(&request.identity.clone(), Request::Subscribe(request))
+            .await
+            .map(drop)
     }
 
     pub async fn mute(

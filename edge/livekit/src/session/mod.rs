@@ -40,8 +40,10 @@ use crate::{
     Service,
     announced::Announced,
     attachments::Attachments,
+    bridge::Bridge,
     claims::Ticket,
     data,
+    events::TrackEvents,
     meeting::{Mail, Seat},
     participant::Profile,
     publications::Publications,
@@ -99,6 +101,9 @@ pub(crate) struct Session {
     publications: Publications,
     subscriptions: Subscriptions,
     sender: data::Sender,
+    bridge: Bridge,
+    /// With the feature `livekit_apps`.
+    track_events: Option<TrackEvents>,
     /// Of `subscriber`, and of `publisher` if that is another.
     losses: [f32; 2],
     /// The audio sections in which it speaks.
@@ -108,6 +113,7 @@ pub(crate) struct Session {
     /// What the client was last told of itself, its connection and the room.
     own: ParticipantInfo,
     quality: ConnectionQuality,
+    was_lost: bool,
     room_info: livekit_protocol::Room,
     /// What its refreshed token holds, and when that was sent.
     ticket: Ticket,
@@ -115,7 +121,8 @@ pub(crate) struct Session {
 
     /// Shows it to the members of other protocols, unless it is hidden.
     listing: Option<Attendance>,
-    _member: CountGuard,
+    /// An agent is none, so that its job ends with the last user.
+    _member: Option<CountGuard>,
     _connection: Option<Arc<Slot>>,
 }
 
@@ -215,11 +222,17 @@ impl Session {
             self.permit.ended(),
             drained(self.service.clone(), self.room.members()),
         );
-        tokio::pin!(ended, drained);
+        let (token, began) = (
+            self.ticket.token.clone(),
+            self.ticket.began.unwrap_or_default(),
+        );
+        let revoked = streams.rooms.key_revoked(&token, &meeting.room.room, began);
+        tokio::pin!(ended, drained, revoked);
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.begin().await?;
         speakers.mark_changed();
+        let outlasts_token = self.room.with_control(|control| control.livekit_refresh);
         loop {
             let (requests, due) = (self.socket.as_mut().map(|it| &mut it.receiver), self.due);
             let request = async {
@@ -244,6 +257,7 @@ impl Session {
                 _ = ticks.tick() => self.tick()?,
                 () = self.seat.overrun.cancelled() => return Err(too_slow()),
                 denied = &mut ended => return Err(denied.into()),
+                denied = &mut revoked, if outlasts_token => return Err(denied.into()),
                 () = &mut drained => return Err(End::Leave(DisconnectReason::Migration, Next::Reconnect, "going_away")),
                 () = streams.stop.cancelled() => return Err(End::Leave(DisconnectReason::ServerShutdown, Next::Reconnect, "going_away")),
             };
@@ -277,7 +291,11 @@ impl Session {
                     &self.own,
                     &self.permit.access.grants,
                 ) {
-                    Ok(Some(packet)) => self.seat.send(packet.0),
+                    Ok(Some(packet)) => {
+                        self.bridge
+                            .copy(&packet.0, &self.own, self.announced.participants());
+                        self.seat.send(packet.0);
+                    }
                     Ok(None) => {}
                     Err(slug) => rejected(slug),
                 }
@@ -318,7 +336,7 @@ impl Session {
         self.check_negotiation()?;
         self.refresh_token();
         self.tell_room();
-        Ok(self.review_demand())
+        Ok(self.tell_quality() | self.review_demand())
     }
 
     /// A client that does not take its messages has to resume.

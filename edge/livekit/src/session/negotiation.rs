@@ -90,6 +90,7 @@ impl Session {
         let answer = prefer_codec(&answer, |section| {
             self.publications.codec(sdp::mid_of(section))
         });
+        let answer = sdp::with_dtx(&answer, |mid| self.publications.wants_dtx(mid));
         let answer = match is_single {
             true => self.labelled("answer", &answer, offer.id),
             false => SessionDescription {

@@ -7,31 +7,38 @@ use std::{
 
 use livekit_protocol::{
     Codec, ConnectionQuality, IceServer, JoinResponse, ParticipantInfo, ParticipantUpdate,
-    ReconnectResponse, RoomUpdate, ServerInfo, participant_info::State,
-    signal_response::Message as Response,
+    ReconnectResponse, RoomUpdate, participant_info::State, signal_response::Message as Response,
 };
-use longspan_clock::{unix_ms, unix_seconds};
+use longspan_access::auth::Denied;
+use longspan_clock::unix_ms;
 use longspan_rooms::Permit;
 use longspan_webrtc::{Labels, Server};
-use rand::distr::{Alphanumeric, SampleString};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{End, Session, negotiation::Negotiation};
 use crate::{
-    Client, Refusal, Service, announced::Announced, attachments::Attachments, claims::Ticket,
-    client::Application, exchange::follow_edges, meeting::MAX_PARTICIPANTS, participant::Profile,
-    publications::Publications, socket::Socket, subscriptions::Subscriptions, wire::Record,
+    Client, Refusal, Service,
+    announced::Announced,
+    attachments::Attachments,
+    bridge::{self, Bridge},
+    claims::Ticket,
+    client::Application,
+    events::TrackEvents,
+    exchange::follow_edges,
+    meeting::MAX_PARTICIPANTS,
+    participant::Profile,
+    publications::Publications,
+    socket::Socket,
+    subscriptions::Subscriptions,
+    view,
+    wire::Record,
 };
 
 const LABELS: Labels = Labels {
     reliable: "_reliable",
     lossy: "_lossy",
 };
-
-/// The release of LiveKit's server, and of its protocol, whose behaviour this follows. SDKs switch features on by them.
-const VERSION: &str = "1.9.0";
-const PROTOCOL: i32 = 17;
 
 /// A client pings so often, and resumes after so long without a message, in seconds. That is how it notices a dead machine.
 const PING_INTERVAL_S: i32 = 2;
@@ -46,14 +53,6 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(600);
 /// A client that asks for another video codec falls back to the first.
 const CODECS: [&str; 4] = ["video/VP8", "video/H264", "audio/opus", "audio/red"];
 
-/// A random ID of a participant or a track.
-pub(super) fn new_sid(prefix: &str) -> String {
-    format!(
-        "{prefix}_{}",
-        Alphanumeric.sample_string(&mut rand::rng(), 12)
-    )
-}
-
 impl Session {
     /// Takes a seat in the room. The client is told nothing until the session [runs](Session::run).
     pub(crate) async fn open(
@@ -64,6 +63,10 @@ impl Session {
             join,
             ticket,
             profile,
+            config,
+            sid,
+            has_apps,
+            received,
             ..
         }: Application,
         client: &Client,
@@ -103,7 +106,7 @@ impl Session {
         let joined_at_ms = earlier.max(unix_ms() as i64);
         let sdk = join.request.client_info.clone().unwrap_or_default();
         let base = ParticipantInfo {
-            sid: new_sid("PA"),
+            sid,
             identity: access.identity.clone(),
             state: State::Joined.into(),
             joined_at: joined_at_ms / 1_000,
@@ -115,25 +118,42 @@ impl Session {
         };
         let own = profile.describe(rights.get(), base.clone());
         let follow = || {
-            AbortOnDropHandle::new(tokio::spawn(follow_edges(
-                service.clone(),
-                meeting.clone(),
-                room.clone(),
-            )))
+            let edges = follow_edges(service.clone(), meeting.clone(), room.clone());
+            let chat =
+                bridge::deliver_chat(service.messages.clone(), meeting.clone(), room.clone());
+            AbortOnDropHandle::new(tokio::spawn(async { tokio::join!(edges, chat).0 }))
         };
-        let seat = meeting.join(
-            Record {
-                info: own.clone(),
-                ..Record::default()
-            },
-            follow,
-        );
+        let limit = match room.with_control(|control| control.max_participants) {
+            _ if access.is_admin || permit.meet.is_agent || ticket.began.is_some() => 0,
+            0 if !streams.node.has_controller() => config.map_or(0, |it| it.max_participants),
+            limit => limit,
+        };
+        let mut record = Record {
+            info: own.clone(),
+            ..Record::default()
+        };
+        // Nobody sees it before it is admitted.
+        record.info.permission.get_or_insert_default().hidden |= limit > 0;
+        let seat = meeting
+            .join(record, follow)
+            .ok_or(Refusal::Full(MAX_PARTICIPANTS))?;
+        // A client that joins again is in a hurry, and its last edge may be dead.
+        if ticket.began.is_none() {
+            let _ = timeout(OTHERS, meeting.is_complete.subscribe().wait_for(|it| *it)).await;
+        }
+        // The controller's counts of other edges lag.
+        if limit > 0 && view::count_before(&meeting.view.borrow(), &base) >= limit as usize {
+            return Err(Denied::RoomFull { limit }.into());
+        }
         let is_automatic = join
             .request
             .connection_settings
             .is_none_or(|it| it.auto_subscribe);
         Ok(Session {
-            seat: seat.ok_or(Refusal::Full(MAX_PARTICIPANTS))?,
+            seat,
+            bridge: Bridge::new(service.messages.clone(), room.clone(), access.clone()),
+            track_events: has_apps.then(|| TrackEvents::new(streams.rooms.clone(), room.clone())),
+            was_lost: false,
             service: service.clone(),
             rights,
             meter: streams.rooms.session(&permit, room.clone()),
@@ -165,10 +185,13 @@ impl Session {
             own,
             quality: ConnectionQuality::Excellent,
             room_info: Default::default(),
-            ticket,
+            ticket: Ticket {
+                began: ticket.began.or(Some(received)),
+                ..ticket
+            },
             refreshed: None,
             listing: None,
-            _member: room.member(),
+            _member: (!permit.meet.is_agent).then(|| room.member()),
             _connection: client.connection.clone(),
             room,
             permit,
@@ -181,10 +204,6 @@ impl Session {
             self.request.take().unwrap_or_default(),
             self.seat.meeting.clone(),
         );
-        // A client that joins again is in a hurry, and its last edge may be dead.
-        if self.ticket.began.is_none() {
-            let _ = timeout(OTHERS, meeting.is_complete.subscribe().wait_for(|it| *it)).await;
-        }
         if self.profile.can_update_metadata {
             let _ = self.profile.update(
                 String::new(),
@@ -202,9 +221,9 @@ impl Session {
             room: Some(self.room_info.clone()),
             participant: Some(self.announced.versioned(self.own.clone())),
             other_participants: others.participants,
-            server_version: VERSION.to_owned(),
+            server_version: self.service.server_info().version,
             server_region: self.base.region.clone(),
-            server_info: Some(self.server_info()),
+            server_info: Some(self.service.server_info()),
             ice_servers: self.ice_servers(),
             subscriber_primary: !self.negotiation.is_single,
             ping_interval: PING_INTERVAL_S,
@@ -240,7 +259,7 @@ impl Session {
         (self.socket, self.heard, self.refreshed) = (Some(socket), Instant::now(), None);
         self.send(Response::Reconnect(ReconnectResponse {
             ice_servers: self.ice_servers(),
-            server_info: Some(self.server_info()),
+            server_info: Some(self.service.server_info()),
             last_message_seq: self.sender.last_sequence,
             client_configuration: None,
         }));
@@ -268,7 +287,7 @@ impl Session {
         let streams = &self.service.streams;
         self.ticket = Ticket {
             token: std::mem::take(&mut self.ticket.token),
-            began: self.ticket.began.or(Some(unix_seconds())),
+            began: self.ticket.began,
             edge: Some(streams.node.id().clone()),
             profile: profile.cloned(),
         };
@@ -276,17 +295,6 @@ impl Session {
         if let Some(token) = streams.rooms.steering.seal_session(json, TOKEN_LIFETIME) {
             self.refreshed = Some(Instant::now());
             self.send(Response::RefreshToken(token));
-        }
-    }
-
-    fn server_info(&self) -> ServerInfo {
-        ServerInfo {
-            version: VERSION.to_owned(),
-            protocol: PROTOCOL,
-            region: self.base.region.clone(),
-            node_id: self.service.streams.node.id().to_string(),
-            debug_info: format!("Longspan {}", env!("CARGO_PKG_VERSION")),
-            ..ServerInfo::default()
         }
     }
 

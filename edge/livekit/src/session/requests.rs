@@ -14,11 +14,12 @@ use livekit_protocol::{
 };
 use longspan_clock::unix_ms;
 use longspan_media::Kind;
+use longspan_proto::features::LIVEKIT_APPS;
 use longspan_rooms::metrics::rejected;
 use prost::Message;
 
-use super::{End, Session, opening::new_sid};
-use crate::meeting::Command;
+use super::{End, Session};
+use crate::{client::new_sid, meeting::Command};
 
 /// A client's requests are read at this pace, after a burst: 5 offers, 10 changes that the whole room is told of, or 200
 /// other messages a second, and 1 MB.
@@ -155,6 +156,9 @@ impl Session {
             .profile
             .may_publish(self.rights.get(), request.source(), kind)
         {
+            true if request.encryption != 0 && !self.service.has(LIVEKIT_APPS) => {
+                Err("end-to-end encryption is off until all nodes are upgraded".to_owned())
+            }
             true => self
                 .publications
                 .add(&request, new_sid("TR"), Instant::now()),
@@ -239,6 +243,11 @@ impl Session {
                     muted: request.muted,
                 }));
             }
+            Command::Subscribe(request) => self.choose(UpdateSubscription {
+                track_sids: request.track_sids,
+                subscribe: request.subscribe,
+                participant_tracks: request.participant_tracks,
+            }),
             Command::Change(request) => {
                 self.profile
                     .update(request.name, request.metadata, request.attributes)?;

@@ -1,6 +1,6 @@
 //! What follows from a session's state: its participant in the meeting, its streams, and the updates to its client.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use livekit_protocol::{
     ConnectionQuality, ConnectionQualityInfo, ConnectionQualityUpdate, DisconnectReason,
@@ -11,15 +11,19 @@ use livekit_protocol::{
     leave_request::Action as Next, request_response::Reason, signal_response::Message as Response,
 };
 use longspan_media::Kind;
-use longspan_proto::livekit::room_sid;
+use longspan_proto::{livekit::room_sid, room_title::title_of};
 
 use super::{End, Session};
 use crate::{
     announced::{quality_info, quality_of},
     attachments::Report,
-    publications::{Track, kind_of},
+    publications::{Track, is_encrypted, kind_of},
     wire::Record,
 };
+
+/// A connection is lost after this long without a ping, or after that long without a WebSocket.
+const SILENT: Duration = Duration::from_secs(5);
+const CLOSED: Duration = Duration::from_secs(1);
 
 impl Session {
     pub(super) async fn settle(&mut self) -> Result<(), End> {
@@ -28,6 +32,21 @@ impl Session {
             .publications
             .remove(|track| !profile.may_publish(rights, track.source(), kind_of(track)));
         self.tell_unpublished(forbidden);
+        // The edge rewrites the headers of H.264, which the encryption authenticates.
+        let unsupported = self
+            .publications
+            .remove(|track| is_encrypted(track) && track.mime_type == "video/H264");
+        if !unsupported.is_empty() {
+            self.respond(
+                0,
+                None,
+                Err((
+                    Reason::UnsupportedType,
+                    "end-to-end encryption needs the codec VP8".to_owned(),
+                )),
+            );
+        }
+        self.tell_unpublished(unsupported);
         self.tell_participants()?;
         self.tell_room();
         self.attachments.publish(self.publications.streams());
@@ -48,7 +67,7 @@ impl Session {
         Record {
             info: self.profile.describe(self.rights.get(), info),
             audience: self.audience.clone(),
-            quality: is_publisher.then_some(self.quality.into()),
+            quality: (is_publisher || self.was_lost).then_some(self.quality.into()),
         }
     }
 
@@ -63,6 +82,9 @@ impl Session {
         if record.info != self.own {
             let participants = vec![self.announced.versioned(record.info.clone())];
             self.own = record.info;
+            self.track_events
+                .iter_mut()
+                .for_each(|events| events.set(&self.own));
             self.send(Response::Update(ParticipantUpdate { participants }));
             let (own, before) = (&self.own, self.speaking.len());
             self.speaking.retain(|mid| is_voice(own, mid));
@@ -118,9 +140,18 @@ impl Session {
             .values()
             .filter(|other| other.info.is_publisher)
             .count();
+        let joins = others.values().map(|other| other.info.joined_at_ms);
+        let creation_time_ms = match self.room_info.creation_time_ms {
+            0 => joins.fold(self.base.joined_at_ms, i64::min),
+            told => told,
+        };
         Room {
+            creation_time_ms,
+            creation_time: creation_time_ms / 1_000,
             sid: room_sid(&name.tenant, &name.room),
-            name: name.room.to_string(),
+            name: title_of(&name.room),
+            empty_timeout: control.map_or(0, |control| control.empty_timeout_s),
+            departure_timeout: control.map_or(0, |control| control.departure_timeout_s),
             metadata: self.room.metadata(),
             max_participants: control.map_or(0, |control| control.max_participants),
             active_recording: control.is_some_and(|control| !control.recording.is_empty()),
@@ -167,7 +198,17 @@ impl Session {
 
     /// Returns whether the quality of the client's connection has changed.
     pub(super) fn tell_quality(&mut self) -> bool {
-        let quality = quality_of(self.losses[0].max(self.losses[1]));
+        let is_lost = self.heard.elapsed()
+            > if self.socket.is_some() {
+                SILENT
+            } else {
+                CLOSED
+            };
+        self.was_lost |= is_lost;
+        let quality = match is_lost {
+            true => ConnectionQuality::Lost,
+            false => quality_of(self.losses[0].max(self.losses[1])),
+        };
         let is_new = std::mem::replace(&mut self.quality, quality) != quality;
         if is_new {
             self.tell_qualities(vec![quality_info(&self.base.sid, quality)]);

@@ -83,6 +83,9 @@ pub struct Ingest {
     /// The earliest timestamp of the next video frame, in µs: after the last repeated one.
     next_video_from: u64,
     has_skipped: bool,
+    is_encrypted: bool,
+    /// No sample waits for another track.
+    is_prompt: bool,
     /// NAL units that came in a packet without slices. They belong to the next frame.
     prefix: BytesMut,
 }
@@ -96,6 +99,16 @@ impl Ingest {
     /// The video tracks after the first are its simulcast layers, at lower resolutions.
     pub fn set_simulcast(&mut self) {
         self.renditions.simulcast = true;
+    }
+
+    /// Of its frames only the first bytes can be read.
+    pub fn set_encrypted(&mut self) {
+        self.is_encrypted = true;
+    }
+
+    /// The publisher begins with one track, so its first samples need not wait for another.
+    pub fn set_prompt(&mut self) {
+        self.is_prompt = true;
     }
 
     /// The publisher sends its queue after a stall, and takes no requests for key frames.
@@ -137,7 +150,10 @@ impl Ingest {
             .take(packet, timestamp, self.repeater.is_black())?
         {
             Taken::Changed => self.changed = self.has_catalog,
-            Taken::Sample(name, sample) => return Ok(vec![Ingested::Rendition(name, sample)]),
+            Taken::Sample(name, mut sample) => {
+                sample.discardable &= !self.is_encrypted;
+                return Ok(vec![Ingested::Rendition(name, sample)]);
+            }
             Taken::Nothing => {}
         }
         Ok(Vec::new())
@@ -332,7 +348,7 @@ impl Ingest {
             timestamp,
             composition,
             key,
-            discardable: !key && config.is_discardable(&data),
+            discardable: !key && !self.is_encrypted && config.is_discardable(&data),
             config: None,
             group_start: None,
             data,
@@ -393,7 +409,7 @@ impl Ingest {
             .held
             .first()
             .map_or(0, |first| newest.saturating_sub(first.timestamp));
-        complete || waited >= MAX_HOLD_MS * 1_000 || self.held.len() >= MAX_HELD
+        self.is_prompt || complete || waited >= MAX_HOLD_MS * 1_000 || self.held.len() >= MAX_HELD
     }
 
     fn catalog(&self) -> Catalog {
@@ -426,6 +442,7 @@ impl Ingest {
             renditions: self.renditions.describe(&metadata),
             metadata,
             opus,
+            is_encrypted: self.is_encrypted,
             is_screen: self.repeater.source == VideoSource::Screen,
             ..Catalog::default()
         }

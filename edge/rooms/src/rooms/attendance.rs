@@ -9,7 +9,7 @@ use longspan_access::auth::{Access, Denied};
 use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{self, RoomControl, RoomUsage, answer::Reply, query::Request},
-    ids::{RoomName, Stream, Tenant},
+    ids::{RoomName, Tenant},
     wire::roster::MAX_NAMES,
 };
 
@@ -66,7 +66,7 @@ impl Room {
     }
 
     /// Calls `read` with the room's control, which is empty until a controller has sent one.
-    pub(crate) fn with_control<T>(&self, read: impl FnOnce(&RoomControl) -> T) -> T {
+    pub fn with_control<T>(&self, read: impl FnOnce(&RoomControl) -> T) -> T {
         let state = self.state().borrow().clone();
         match state.as_ref().and_then(|it| it.control.as_ref()) {
             Some(control) => read(control),
@@ -94,6 +94,7 @@ impl Rooms {
             published: None,
             is_listed: true,
             is_guest: permit.access.identity.is_empty(),
+            ..Session::default()
         };
         let attendance = self.enter(&room, (identity, &permit.access.name), session);
         observer(&room);
@@ -112,7 +113,8 @@ impl Rooms {
         }
     }
 
-    pub(super) fn notify(&self, room: &Arc<Room>, change: Change) {
+    /// Tells the observer.
+    pub fn notify(&self, room: &Arc<Room>, change: Change) {
         if let Some(observer) = self.observer.get() {
             observer(room, change);
         }
@@ -132,7 +134,7 @@ impl Rooms {
         room: &Arc<Room>,
         control: &RoomControl,
         access: &Access,
-        (protocol, published): (&'static str, Option<Stream>),
+        session: Session,
     ) -> Result<Option<Attendance>, Denied> {
         // One at a time, so that a burst cannot pass a quota together.
         let elsewhere = self.tenants_elsewhere.lock();
@@ -143,22 +145,21 @@ impl Rooms {
                     limit: limit.to_string(),
                 });
             }
-            if !access.is_admin && published.is_none() {
+            if !access.is_admin && session.published.is_none() {
                 self.check_quotas(&room.name.tenant, control, &elsewhere)?;
             }
             let limit = control.max_participants;
-            if !access.is_admin && limit > 0 && room.roster.lock().total() >= limit {
+            if !access.is_admin
+                && !session.is_agent
+                && limit > 0
+                && room.roster.lock().total() >= limit
+            {
                 return Err(Denied::RoomFull { limit });
             }
         }
         if access.identity.is_empty() {
             return Ok(None);
         }
-        let session = Session {
-            protocol,
-            published,
-            ..Session::default()
-        };
         Ok(Some(self.enter(
             room,
             (&access.identity, &access.name),

@@ -37,6 +37,7 @@ impl OnAir {
     pub fn new(rooms: Arc<Rooms>, room: Arc<Room>, stream: Stream, permit: &Permit) -> OnAir {
         let (identity, started_ms) = (&permit.access.identity, unix_ms());
         let started = Change::StreamStarted {
+            livekit: permit.meet.livekit.clone(),
             stream: stream.clone(),
             identity: identity.clone(),
             at_ms: started_ms,

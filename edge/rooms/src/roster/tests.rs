@@ -11,7 +11,8 @@ fn open(
         protocol,
         is_listed: matches!(protocol, "ws" | "livekit"),
         is_guest: identity.starts_with("m-"),
-        published: None,
+        is_agent: identity.starts_with("agent"),
+        ..Session::default()
     };
     let control = RoomControl::default();
     let id = all.open((identity, ""), session, Some(&control), now_ms, |it| {

@@ -159,7 +159,10 @@ impl PublishedGeneration {
             let audio = catalog.audio();
             catalog.opus = audio.and_then(|audio| longspan_transcode::opus_track(&audio.config));
         }
-        self.convert_audio(&catalog);
+        match catalog.is_encrypted {
+            true => self.extent.lock().set_encrypted(),
+            false => self.convert_audio(&catalog),
+        }
         self.grouper.set_configs(&catalog);
         self.transcoded.list(&mut catalog);
         self.renditions.set_catalog(&catalog);

@@ -107,6 +107,10 @@ impl Extent {
         self.publication.end_ms = now_ms;
     }
 
+    pub(super) fn set_encrypted(&mut self) {
+        self.publication.is_encrypted = true;
+    }
+
     /// A video frame could not be published.
     pub(super) fn skip(&mut self, now_ms: u64) {
         let skipped = &mut self.publication.skipped_ms;

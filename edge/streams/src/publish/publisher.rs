@@ -29,6 +29,10 @@ pub struct Options {
     pub queues: bool,
     /// It is an encoder that reconnects even after it was replaced.
     pub reconnects: bool,
+    /// Its frames are end-to-end encrypted.
+    pub is_encrypted: bool,
+    /// Its first samples wait for no other track.
+    pub is_prompt: bool,
     /// What its video shows.
     pub source: VideoSource,
     /// How long it continues after a publisher at another edge has taken over. Viewers see this one until the other
@@ -98,6 +102,12 @@ impl Streams {
         ingest.set_video_source(options.source);
         if options.simulcast {
             ingest.set_simulcast();
+        }
+        if options.is_encrypted {
+            ingest.set_encrypted();
+        }
+        if options.is_prompt {
+            ingest.set_prompt();
         }
         if options.queues {
             ingest.set_queueing();
@@ -190,7 +200,8 @@ impl Publisher {
     /// Whether this packet is neither muted nor forbidden. Viewers get silence and black in place of others.
     fn is_allowed(&mut self, packet: &Packet) -> bool {
         let Content::Media { key, .. } = packet.content else {
-            return true;
+            // Viewers would hold the audio back for video that is announced. A client that mutes repeats its config.
+            return !self.muted[packet.codec.kind() as usize];
         };
         let (rights, kind) = (self.rights.get(), packet.codec.kind());
         let is_muted = self.muted[kind as usize];

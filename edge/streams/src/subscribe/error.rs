@@ -62,6 +62,11 @@ pub enum WatchError {
         /// The limit.
         limit: usize,
     },
+    /// The viewer would get noise.
+    #[error(
+        "the stream is end-to-end encrypted, so only LiveKit's clients with its key can play it"
+    )]
+    Encrypted,
     /// The limit on rooms is reached.
     #[error(transparent)]
     TooManyRooms(#[from] TooMany),
@@ -94,6 +99,7 @@ impl WatchError {
             WatchError::TooManyViewers { .. } => "too_many_viewers",
             WatchError::TooManyStreams { .. } => "too_many_streams",
             WatchError::TooManyTranscodes { .. } => "too_many_transcodes",
+            WatchError::Encrypted => "encrypted_stream",
             WatchError::TooManyRooms(_) => "too_many_rooms",
             WatchError::GoingAway(_) => "going_away",
             WatchError::Denied(denied) => denied.slug(),

@@ -195,6 +195,12 @@ impl Reader {
         &self.selection
     }
 
+    /// The generation at which it has ended because that is end-to-end encrypted.
+    pub fn encrypted(&self) -> Option<Generation> {
+        self.newest
+            .filter(|_| self.status.lock().refusal == Some(WatchError::Encrypted))
+    }
+
     /// Updated while it is read.
     pub(crate) fn status(&self) -> Arc<Mutex<Status>> {
         self.status.clone()
@@ -205,7 +211,7 @@ impl Reader {
     pub async fn next(&mut self) -> Option<Event> {
         let event = self.receive().await;
         if let Some(Event::Begin { catalog, .. } | Event::Catalog(catalog)) = &event
-            && let Err(refusal) = self.selection.check_transcoding(catalog)
+            && let Err(refusal) = self.selection.check(catalog)
         {
             (self.current, self.next, self.arrivals) = (None, None, None);
             *self.status.lock() = Status {
@@ -348,7 +354,12 @@ impl Reader {
             (TrackEvent::Sample { sample, .. }, Some(source)) => {
                 let has_audio = source.catalog().is_some_and(|it| it.has(Kind::Audio));
                 let limit_ms = if has_audio { STALL_MS } else { STILL_STALL_MS };
-                self.log.frame(source.take_age_us(), limit_ms);
+                // With DTX, an Opus packet without content begins a pause (RFC 7587 §3.1.3).
+                let pauses = sample.kind == Kind::Audio && sample.data.len() <= 2;
+                self.log.frame(
+                    source.take_age_us(),
+                    if pauses { STILL_STALL_MS } else { limit_ms },
+                );
                 if kind == Some(if has_audio { Kind::Audio } else { Kind::Video }) {
                     self.log.played(sample.timestamp, limit_ms);
                 }
@@ -364,7 +375,9 @@ impl Reader {
             SourceEvent::Lost => self.room_changed(),
             SourceEvent::Finished => self.next = None,
             // `advance` takes it from the source.
-            SourceEvent::Catalog(_) => {}
+            SourceEvent::Catalog(catalog) if !catalog.is_encrypted || self.selection.decrypts => {}
+            // The tracks that it would begin with are never transcoded.
+            SourceEvent::Catalog(_) => self.advance(),
             // Asked for only of the current generation.
             SourceEvent::Layer(..) => {}
             SourceEvent::Path(path) => self.next_path = Some(path),

@@ -22,6 +22,8 @@ pub struct Selection {
     pub player: Player,
     /// Wait for a publisher indefinitely, instead of ending without one.
     pub waits: bool,
+    /// Its clients can decrypt an end-to-end encrypted stream.
+    pub decrypts: bool,
 }
 
 impl Selection {
@@ -35,6 +37,7 @@ impl Selection {
             audio: Some(AudioCodec::Aac),
             player: Player::Container,
             waits: false,
+            decrypts: false,
         }
     }
 
@@ -43,9 +46,10 @@ impl Selection {
         catalog.audio().is_some() && self.audio.is_some_and(|it| it != catalog.source_audio())
     }
 
-    /// Fails if that is needed, and the publisher's edge is at its limit.
-    pub fn check_transcoding(&self, catalog: &Catalog) -> Result<(), WatchError> {
+    /// Fails if that is needed, and the publisher's edge is at its limit; or if the stream cannot be decrypted.
+    pub fn check(&self, catalog: &Catalog) -> Result<(), WatchError> {
         match catalog.transcoding_limit {
+            _ if catalog.is_encrypted && !self.decrypts => Err(WatchError::Encrypted),
             Some(limit) if self.needs_transcoding(catalog) => {
                 Err(WatchError::TooManyTranscodes { limit })
             }

@@ -70,8 +70,10 @@ impl TranscodedRenditions {
     /// Lists the renditions that suit the stream and can be had, or why one cannot.
     pub(crate) fn list(&mut self, catalog: &mut Catalog) {
         catalog.renditions.retain(|rendition| !rendition.transcoded);
-        catalog.transcoding_error = None;
-        let Some(video) = catalog.video().cloned() else {
+        catalog.transcoding_error = catalog
+            .is_encrypted
+            .then(|| "it is end-to-end encrypted".to_owned());
+        let Some(video) = catalog.video().filter(|_| !catalog.is_encrypted).cloned() else {
             return;
         };
         for profile in Profile::ALL {

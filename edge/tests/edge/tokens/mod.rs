@@ -25,6 +25,7 @@ fn refusal(kind: Kind, state: State) -> Option<(&'static str, &'static str)> {
         (State::ApiToken, _) => ("401 token_invalid", "cannot be parsed"),
         (State::Forged, _) => ("401 token_invalid", "signature"),
         (State::Expired, _) => ("401 token_invalid", "expired"),
+        (_, Kind::Worker) => ("403 forbidden", "video.agent"),
         (State::Removed, _) => ("403 removed", "removed"),
         (State::Banned | State::BannedAtOtherTenant, _) => ("403 banned", "banned"),
         (State::OtherRoom, _) => ("403 forbidden", "for the room"),
@@ -78,7 +79,8 @@ async fn assert_refused(
     refusal: (&str, &str),
 ) {
     let token = State::Valid.token();
-    let routes = routes.filter(|route| !matches!(route.kind, Kind::NoToken | Kind::ServerApi));
+    let routes = routes
+        .filter(|route| !matches!(route.kind, Kind::NoToken | Kind::ServerApi | Kind::Worker));
     let checks = routes.map(async |route| {
         let response = school.request(&route, &token, Form::Query("token")).await;
         (!is_expected(&route, &response, Some(refusal))).then(|| format!("{route:?}: {response}"))

@@ -20,6 +20,8 @@ pub enum Kind {
     Livekit,
     /// The controller checks the token: see `tests/tests/system/tenants/server_api.rs`.
     ServerApi,
+    /// An agent's worker, and no user.
+    Worker,
 }
 
 /// A line of the table.

@@ -132,7 +132,9 @@ export class Peer {
 
   private async setAnswer(answer: string): Promise<void> {
     const { connection } = this;
-    await connection.setRemoteDescription({ type: "answer", sdp: this.answer === null ? withEarlyNomination(connection, answer) : answer });
+    // A silent or muted microphone then sends almost nothing (RFC 7587 §6.1).
+    const sdp = answer.replace(/useinbandfec=1/g, "$&;usedtx=1");
+    await connection.setRemoteDescription({ type: "answer", sdp: this.answer === null ? withEarlyNomination(connection, sdp) : sdp });
     this.answer = answer;
   }
 

@@ -151,7 +151,7 @@ impl DeliveryMut<'_> {
 
     /// Tells the operator's nodes of the tenants, if that has changed since they were last told.
     pub fn push_tenancy(&mut self) {
-        let tenants = self.policies.tenants().keys().take(2);
+        let tenants = self.policies.sharing_tenants().take(2);
         let tenants: Vec<_> = tenants.map(ToString::to_string).collect();
         let tenancy = Tenancy {
             can_evict: !tenants.is_empty() && self.all_members_evict(),

@@ -56,7 +56,13 @@ impl Policies {
             until_ms: stop.until_ms,
         });
         let created = resource.is_created().then_some(&resource);
+        let (tenant, (empty_timeout_s, departure_timeout_s)) =
+            (self.tenants.get(&name.tenant), resource.livekit_timeouts());
         control::RoomControl {
+            livekit_refresh: tenant.is_some_and(|it| it.livekit_refresh),
+            livekit_chat: tenant.is_some_and(|it| it.livekit_chat),
+            empty_timeout_s,
+            departure_timeout_s,
             ended_ms: resource.ended_ms,
             closed_until_ms: resource.closed_until_ms,
             max_participants: created.and_then(|it| it.max_participants).unwrap_or(0),

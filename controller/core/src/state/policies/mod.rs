@@ -133,7 +133,14 @@ impl Policies {
 
     /// Whether the backbone has a tenant other than this one.
     pub fn has_other_tenants(&self, tenant: &Tenant) -> bool {
-        self.tenants.keys().any(|other| other != tenant)
+        self.sharing_tenants().any(|other| other != tenant)
+    }
+
+    pub fn sharing_tenants(&self) -> impl Iterator<Item = &Tenant> {
+        self.tenants
+            .iter()
+            .filter(|(_, it)| it.has_share())
+            .map(|(name, _)| name)
     }
 
     pub fn clear_due(&mut self) {

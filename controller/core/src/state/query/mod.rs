@@ -1,5 +1,6 @@
 //! Questions that the platform and the operator API ask of the state. They read across its parts, and change nothing.
 
+mod agents;
 mod catch_up;
 mod edge_drain;
 pub mod erasures;
@@ -20,7 +21,7 @@ mod routes;
 mod tenant_edges;
 
 pub use self::{
-    catch_up::*, edge_drain::*, erasures::*, groups::*, homes::*, impact::*, jobs::*, limits::*,
-    nodes::*, policies::*, policy_removal::*, preview::*, recovery::*, relay_drain::*, rooms::*,
-    routes::*, tenant_edges::*,
+    agents::*, catch_up::*, edge_drain::*, erasures::*, groups::*, homes::*, impact::*, jobs::*,
+    limits::*, nodes::*, policies::*, policy_removal::*, preview::*, recovery::*, relay_drain::*,
+    rooms::*, routes::*, tenant_edges::*,
 };

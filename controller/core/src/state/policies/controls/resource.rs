@@ -30,9 +30,32 @@ pub struct Tenant {
     /// Its rooms are created without the messages and state of earlier classes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub start_empty: bool,
+    /// Whether LiveKit's sessions continue after their tokens have expired.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub livekit_refresh: bool,
+    /// Whether LiveKit's clients share public chat and captions with their rooms' messages, which are stored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub livekit_chat: bool,
     /// The home region of its rooms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<Region>,
+}
+
+impl Tenant {
+    /// A new one. With the time 0 it is the `default` of a new backbone.
+    pub fn new(created_ms: u64) -> Tenant {
+        Tenant {
+            created_ms,
+            livekit_refresh: true,
+            livekit_chat: true,
+            ..Tenant::default()
+        }
+    }
+
+    /// Whether others leave it a share of each limit. An unused `default` needs none.
+    pub fn has_share(&self) -> bool {
+        *self != Tenant::new(0)
+    }
 }
 
 impl Resource for Tenant {
@@ -66,6 +89,12 @@ pub struct Control {
     pub max_participants: Option<u32>,
     /// It ends when it has been empty for this long.
     pub end_when_empty_ms: Option<u64>,
+    /// LiveKit's `empty_timeout`: it ends if nobody joins within this time. Such a room is not closed after it was empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end_unjoined_ms: Option<u64>,
+    /// The agents that were requested for it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dispatches: Vec<Dispatch>,
     /// It has opted in to P2P delivery.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub p2p: bool,
@@ -85,6 +114,22 @@ pub struct Control {
     pub is_recording_interrupted: bool,
 }
 
+/// A request for one of LiveKit's agents.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Dispatch {
+    /// Random.
+    pub id: String,
+    /// The name under which its workers register.
+    pub agent_name: String,
+    /// The application's text for the agent.
+    pub metadata: String,
+    /// See `metadata`.
+    pub attributes: BTreeMap<String, String>,
+    /// When it was requested.
+    pub created_ms: u64,
+}
+
 /// A stopped stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop {
@@ -95,6 +140,28 @@ pub struct Stop {
 }
 
 impl Control {
+    /// The index of those with an [`unjoined_deadline`](Control::unjoined_deadline).
+    pub const UNJOINED: &str = "unjoined";
+
+    /// When it ends unless somebody joins.
+    pub fn unjoined_deadline(&self) -> Option<u64> {
+        let limit_ms = self
+            .end_unjoined_ms
+            .filter(|_| self.is_created() && self.started_ms == 0)?;
+        Some(self.created_ms.max(self.starts_ms.unwrap_or(0)) + limit_ms)
+    }
+
+    /// LiveKit's `empty_timeout` and `departure_timeout` in seconds; 0 without them.
+    pub fn livekit_timeouts(&self) -> (u32, u32) {
+        let both = self
+            .end_unjoined_ms
+            .zip(self.end_when_empty_ms)
+            .filter(|_| self.is_created());
+        both.map_or((0, 0), |(empty, departure)| {
+            ((empty / 1_000) as u32, (departure / 1_000) as u32)
+        })
+    }
+
     /// Whether it was created and has not ended since. Only then do its settings apply.
     pub fn is_created(&self) -> bool {
         self.created_ms > self.ended_ms
@@ -129,6 +196,13 @@ impl Resource for Control {
 
     fn tenant(&self, room: &RoomName) -> Option<ids::Tenant> {
         Some(room.tenant.clone())
+    }
+
+    fn indexes(&self, _: &RoomName) -> Vec<String> {
+        Vec::from_iter(
+            self.unjoined_deadline()
+                .map(|_| Control::UNJOINED.to_owned()),
+        )
     }
 
     fn is_over(&self) -> bool {
