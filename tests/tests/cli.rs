@@ -308,9 +308,9 @@ fn keys_sign_tokens() {
     assert_eq!(code, 0, "{errors}");
     assert_eq!(out.trim().split('.').count(), 3, "{out}");
     refused(
-        &["key", "token", "--file", file, "--room", "a/b"],
+        &["key", "token", "--file", file, "--room", &"a/b".repeat(31)],
         2,
-        &["a/b"],
+        &["room is 93 bytes long; the limit is 90"],
     );
     let (_, out, _) = run(&["key", "ls", "--file", file]);
     assert!(out.contains("school") && !out.contains(key["secret"].as_str().expect("text")));

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
 use livekit_protocol::{
-    DisconnectReason, RegionInfo, RegionSettings, leave_request::Action as Next,
+    DisconnectReason, ParticipantInfo, RegionInfo, RegionSettings, leave_request::Action as Next,
 };
 use longspan_access::auth::Denied;
 use longspan_proto::{
@@ -27,6 +27,7 @@ use crate::{
     meeting::Mail,
     session::{self, Session},
     socket::{self, Socket},
+    view,
 };
 
 /// How long a client waits until a controller has applied its token's settings.
@@ -66,7 +67,15 @@ impl Service {
     /// Checks whether a client could join.
     pub async fn validate(&self, client: &Client) -> Result<(), Refusal> {
         let application = self.read(client).await?;
-        self.authorize(client, &application).await?;
+        let (_, permit) = self.authorize(client, &application).await?;
+        let (room, identity) = (&permit.access.room, permit.access.identity.clone());
+        let limit = application.limit(&permit, &*self.streams.rooms.get(room)?, &self.streams.node);
+        let own = ParticipantInfo {
+            identity,
+            joined_at_ms: i64::MAX,
+            ..ParticipantInfo::default()
+        };
+        view::check_limit(&self.meeting(room).view.borrow(), &own, limit)?;
         if self.streams.rooms.admission.alternatives().is_empty() {
             self.streams.rooms.admission.admit(LIVEKIT)?;
         }

@@ -4,7 +4,8 @@ use std::{net::IpAddr, sync::Arc};
 
 use livekit_protocol::{ParticipantInfo, RoomConfiguration, participant_info::Kind};
 use longspan_proto::ids;
-use longspan_rooms::{Action, Credential, Meet, Protocol, pools::Slot};
+use longspan_relay::node::Handle;
+use longspan_rooms::{Action, Credential, Meet, Permit, Protocol, Room, pools::Slot};
 use prost::Message;
 use rand::distr::{Alphanumeric, SampleString};
 
@@ -59,6 +60,15 @@ impl Application {
             address: client.address,
             protocol: LIVEKIT,
             connection: client.connection.as_deref(),
+        }
+    }
+
+    /// The limit on participants that applies to it; 0: none.
+    pub fn limit(&self, permit: &Permit, room: &Room, node: &Handle) -> u32 {
+        match room.with_control(|control| control.max_participants) {
+            _ if permit.access.is_admin || permit.meet.is_agent || self.ticket.began.is_some() => 0,
+            0 if !node.has_controller() => self.config.as_ref().map_or(0, |it| it.max_participants),
+            limit => limit,
         }
     }
 

@@ -91,14 +91,18 @@ pub fn sections(offer: &str) -> Vec<Section> {
     offer.split("\nm=").skip(1).filter_map(section).collect()
 }
 
-/// Rewrites each line of each section, given the section's `a=mid`.
+/// Rewrites each line of each section, given the section's `a=mid`. An empty result removes the line.
 fn rewrite(sdp: &str, change: impl Fn(&str, &str) -> Option<String>) -> String {
     let sections = sdp.split("\nm=").map(|section| {
         let (mid, mut text) = (mid_of(section), String::with_capacity(section.len()));
         for line in section.split_inclusive('\n') {
             let content = line.trim_end();
-            text.push_str(change(mid, content).as_deref().unwrap_or(content));
-            text.push_str(&line[content.len()..]);
+            match change(mid, content).as_deref() {
+                Some("") if line.ends_with('\n') => {}
+                // The next section brings its own line feed.
+                Some("") => _ = text.pop(),
+                changed => text.extend([changed.unwrap_or(content), &line[content.len()..]]),
+            }
         }
         text
     });
@@ -116,6 +120,15 @@ pub fn receiving_only_in(offer: &str, is_used: impl Fn(&str) -> bool) -> String 
             _ => return None,
         };
         Some(direction.to_owned())
+    })
+}
+
+/// Keeps bandwidth probes out of these sections of a client's description: str0m needs transport-wide sequence numbers
+/// for them. Chromium takes a probe (SSRC 0) for a further audio stream, and stops playing encrypted audio when it drops that.
+pub fn without_probes(sdp: &str, is_spared: impl Fn(&str) -> bool) -> String {
+    rewrite(sdp, |mid, line| {
+        (line.starts_with("a=extmap:") && line.contains("transport-wide-cc") && is_spared(mid))
+            .then(String::new)
     })
 }
 
@@ -161,6 +174,15 @@ mod tests {
     fn the_codecs_have_the_order_of_the_media_line() {
         let offer = "v=0\r\nm=video 9 X 98 9 96\r\na=rtpmap:96 H264/90000\r\na=rtpmap:98 VP9/90000\r\na=rtpmap:9 VP8/90000\r\n";
         assert_eq!(sections(offer)[0].codecs, ["video/VP8", "video/H264"]);
+    }
+
+    #[test]
+    fn only_spared_sections_lose_the_extension_for_probes() {
+        let line = "a=extmap:3 transport-wide-cc\r\n";
+        let sdp = |spared| {
+            format!("v=0\r\nm=audio 9\r\n{spared}a=mid:0\r\n{spared}m=audio 9\r\na=mid:1\r\n{line}")
+        };
+        assert_eq!(without_probes(&sdp(line), |mid| mid == "0"), sdp(""));
     }
 
     #[test]

@@ -41,6 +41,14 @@ struct Section {
     track: Option<TrackId>,
     /// The client has agreed to its track.
     is_live: bool,
+    /// It has had encrypted audio. The browser SDK cannot decrypt a second track there.
+    is_spent: bool,
+}
+
+impl Section {
+    fn is_free_for(&self, kind: Kind) -> bool {
+        self.kind == kind && self.track.is_none() && !self.is_spent
+    }
 }
 
 /// See the [module](self).
@@ -145,7 +153,9 @@ impl Subscriptions {
                 info.muted,
                 is_camera,
                 kind_of(info) == Kind::Video,
-                !self.wanted.contains_key(id),
+                self.wanted
+                    .get(id)
+                    .map_or(2, |before| u8::from(before.muted)),
             )
         });
         let unmuted = wanted.partition_point(|(_, info)| !info.muted);
@@ -167,11 +177,7 @@ impl Subscriptions {
 
     /// Whether a negotiation would change anything, without further sections.
     pub fn can_change(&self) -> bool {
-        let is_free = |kind| {
-            self.sections
-                .iter()
-                .any(|it| it.kind == kind && it.track.is_none())
-        };
+        let is_free = |kind| self.sections.iter().any(|it| it.is_free_for(kind));
         let mut used = self
             .sections
             .iter()
@@ -183,8 +189,12 @@ impl Subscriptions {
     /// How many sections of a kind the wanted tracks need, and how many there are.
     pub fn count(&self, kind: Kind) -> (usize, usize) {
         let wanted = self.wanted.values().filter(|info| kind_of(info) == kind);
+        let spent = self
+            .sections
+            .iter()
+            .filter(|it| it.kind == kind && it.is_spent && it.track.is_none());
         (
-            wanted.count(),
+            wanted.count() + spent.count(),
             self.sections.iter().filter(|it| it.kind == kind).count(),
         )
     }
@@ -207,9 +217,14 @@ impl Subscriptions {
                     kind,
                     track: None,
                     is_live: false,
+                    is_spent: false,
                 });
             }
         }
+    }
+
+    pub fn is_for_encrypted_audio(&self, mid: &str) -> bool {
+        self.sections.iter().any(|it| it.mid == mid && it.is_spent)
     }
 
     pub fn retain_sections(&mut self, exists: impl Fn(&str) -> bool) {
@@ -219,9 +234,9 @@ impl Subscriptions {
     /// Gives wanted tracks the sections that are free and `is_usable`.
     pub fn place(&mut self, is_usable: impl Fn(&str) -> bool) {
         for (id, kind) in Vec::from_iter(self.unplaced().map(|(id, kind)| (id.clone(), kind))) {
-            let is_free =
-                |it: &&mut Section| it.kind == kind && it.track.is_none() && is_usable(&it.mid);
+            let is_free = |it: &&mut Section| it.is_free_for(kind) && is_usable(&it.mid);
             if let Some(section) = self.sections.iter_mut().find(is_free) {
+                section.is_spent = kind == Kind::Audio && is_encrypted(&self.wanted[&id]);
                 (section.track, section.is_live) = (Some(id), false);
             }
         }
@@ -358,6 +373,19 @@ mod tests {
         assert_eq!(negotiate(&mut all), ["-", "-"]);
         assert!(all.can_change());
         assert_eq!(negotiate(&mut all), ["TR_a2", "TR_v2"]);
+    }
+
+    #[test]
+    fn encrypted_audio_needs_a_new_section_for_each_track() {
+        let mut all = with_sections(true);
+        for sid in ["1", "2"] {
+            let mut anna = session("anna", sid, 0);
+            Arc::make_mut(&mut anna).info.tracks[0].encryption = 1;
+            update(&mut all, &[anna]);
+            negotiate(&mut all);
+        }
+        assert_eq!(negotiate(&mut all), ["-", "TR_v2"]);
+        assert_eq!((all.count(Kind::Audio), all.can_change()), ((2, 1), false));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use livekit_protocol::{
     ParticipantInfo, ParticipantPermission, TrackInfo, TrackSource, TrackType,
     participant_info::{Kind, State},
 };
+use longspan_access::auth::Denied;
 use longspan_media::VideoCodec;
 use longspan_proto::livekit::sid;
 use longspan_rooms::{Published, roster::Member};
@@ -56,14 +57,20 @@ pub(crate) fn merge<'a>(records: impl Iterator<Item = &'a Arc<Record>>) -> Parti
     view
 }
 
-/// How many sessions began before this one, without agents.
-pub(crate) fn count_before(view: &Participants, own: &ParticipantInfo) -> usize {
+/// Fails if `limit` sessions began before this one, without agents; 0: no limit. The controller's counts of other edges lag.
+pub(crate) fn check_limit(
+    view: &Participants,
+    own: &ParticipantInfo,
+    limit: u32,
+) -> Result<(), Denied> {
     let others = view
         .values()
         .filter(|it| it.info.identity != own.identity && !it.is_newer_than(own));
-    others
-        .filter(|it| !matches!(it.info.kind(), Kind::Agent | Kind::Ingress))
-        .count()
+    let users = others.filter(|it| !matches!(it.info.kind(), Kind::Agent | Kind::Ingress));
+    match limit > 0 && users.count() >= limit as usize {
+        true => Err(Denied::RoomFull { limit }),
+        false => Ok(()),
+    }
 }
 
 /// The members and publishers that use other protocols. An anonymous publisher has the name of its stream.

@@ -218,9 +218,10 @@ impl Messages {
             name(access, &self.context.rooms).ok()?,
             self.context.slot(&access.room.tenant)?,
         );
+        // Without a name it gets no direct message, which would count as delivered.
         let membership = self.join(
             room,
-            name.clone(),
+            "".into(),
             slot,
             MemberWriter::new(None, Encoding::Json),
         );

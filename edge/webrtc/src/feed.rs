@@ -76,6 +76,8 @@ struct State {
     heights: BTreeMap<u32, usize>,
     recent: Recent,
     onset: Onset,
+    /// The generation has begun without audio, and has had none since.
+    lacks_audio: bool,
     listeners: Vec<Frames>,
 }
 
@@ -206,11 +208,14 @@ impl RtcFeed {
     fn handle(&self, state: &mut State, event: Event) {
         let now = std::time::Instant::now();
         match event {
-            Event::Begin { catalog, .. } => state.converter.begin(&catalog),
+            Event::Begin { catalog, .. } => {
+                state.lacks_audio = !catalog.has(Kind::Audio);
+                state.converter.begin(&catalog);
+            }
             Event::Catalog(catalog) => state.converter.set_catalog(&catalog),
             Event::Track(kind, event) => {
                 if let (Kind::Audio, TrackEvent::Group(start)) = (kind, &event)
-                    && start.group == 0
+                    && (std::mem::take(&mut state.lacks_audio) || start.group == 0)
                 {
                     let age = longspan_clock::unix_micros().abs_diff(start.origin_time);
                     state.onset = Onset::new(Duration::from_micros(age), now);

@@ -36,7 +36,7 @@ class Client:
             self.room.on(name, lambda *_, name=name: self.events.update([name]))
         self.room.register_byte_stream_handler("file", lambda reader, _: self.start(self.read_file(reader)))
         self.texts, self.qualities = [], {}
-        self.room.on("connection_quality_changed", lambda who, it: self.qualities.update({who.identity: rtc.ConnectionQuality.Name(it)}))
+        self.room.on("connection_quality_changed", lambda who, it: self.qualities.update({who.identity: it.name}))
         for topic in ("lk.chat", "lk.transcription"):
             self.room.register_text_stream_handler(topic, lambda *arguments: self.start(self.read_text(*arguments)))
 

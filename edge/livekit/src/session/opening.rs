@@ -9,7 +9,6 @@ use livekit_protocol::{
     Codec, ConnectionQuality, IceServer, JoinResponse, ParticipantInfo, ParticipantUpdate,
     ReconnectResponse, RoomUpdate, participant_info::State, signal_response::Message as Response,
 };
-use longspan_access::auth::Denied;
 use longspan_clock::unix_ms;
 use longspan_rooms::Permit;
 use longspan_webrtc::{Labels, Server};
@@ -59,16 +58,7 @@ impl Session {
         service: &Arc<Service>,
         server: &Arc<Server>,
         permit: Permit,
-        Application {
-            join,
-            ticket,
-            profile,
-            config,
-            sid,
-            has_apps,
-            received,
-            ..
-        }: Application,
+        application: Application,
         client: &Client,
     ) -> Result<Session, Refusal> {
         let (streams, access, now) = (&service.streams, &permit.access, Instant::now());
@@ -76,6 +66,16 @@ impl Session {
             streams.rooms.get(&access.room)?,
             service.meeting(&access.room),
         );
+        let limit = application.limit(&permit, &room, &streams.node);
+        let Application {
+            join,
+            ticket,
+            profile,
+            sid,
+            has_apps,
+            received,
+            ..
+        } = application;
         let (subscriber, events) = server.open_peer(&permit, LABELS, true).await?;
         let subscriber = Arc::new(subscriber);
         let (publisher, other_events) = match join.is_single {
@@ -123,11 +123,6 @@ impl Session {
                 bridge::deliver_chat(service.messages.clone(), meeting.clone(), room.clone());
             AbortOnDropHandle::new(tokio::spawn(async { tokio::join!(edges, chat).0 }))
         };
-        let limit = match room.with_control(|control| control.max_participants) {
-            _ if access.is_admin || permit.meet.is_agent || ticket.began.is_some() => 0,
-            0 if !streams.node.has_controller() => config.map_or(0, |it| it.max_participants),
-            limit => limit,
-        };
         let mut record = Record {
             info: own.clone(),
             ..Record::default()
@@ -141,10 +136,7 @@ impl Session {
         if ticket.began.is_none() {
             let _ = timeout(OTHERS, meeting.is_complete.subscribe().wait_for(|it| *it)).await;
         }
-        // The controller's counts of other edges lag.
-        if limit > 0 && view::count_before(&meeting.view.borrow(), &base) >= limit as usize {
-            return Err(Denied::RoomFull { limit }.into());
-        }
+        view::check_limit(&meeting.view.borrow(), &base, limit)?;
         let is_automatic = join
             .request
             .connection_settings

@@ -34,6 +34,8 @@ pub enum State {
     ApiToken,
     Forged,
     Expired,
+    /// Also beyond the longer leeway that servers have.
+    LongExpired,
     Removed,
     Banned,
     Muted,
@@ -53,6 +55,7 @@ impl State {
         State::ApiToken,
         State::Forged,
         State::Expired,
+        State::LongExpired,
         State::Removed,
         State::Banned,
         State::Muted,
@@ -73,6 +76,7 @@ impl State {
             State::ApiToken => return "lsa_admin_0123456789abcdef".to_owned(),
             State::Forged => return sign(&claims) + "AAAAA",
             State::Expired => claims["exp"] = json!(now - LEEWAY),
+            State::LongExpired => claims["exp"] = json!(now - 60),
             State::Student => claims["video"]["canPublish"] = json!(false),
             State::OtherRoom => claims["video"]["room"] = json!("art"),
             State::OtherTenant => {
