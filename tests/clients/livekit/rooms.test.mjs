@@ -92,7 +92,12 @@ test("rooms", async (t) => {
     const [microphone, camera, sid] = await world.python("[*await anna.publish(), anna.me.sid]");
     await world.plays("ben", "anna/audio", "anna/video");
     await call("update_subscriptions", { room: "law", identity: "ben", track_sids: [camera], subscribe: false });
-    await world.becomes('[it.name for it in ben.room.remote_participants["anna"].track_publications.values() if it.subscribed]', ["microphone"]);
+    // This SDK does not report a subscription that the server has ended.
+    await within("only audio arrives", async () => {
+      const seen = await world.python('ben.frames["anna/video"]');
+      for (let i = 0; i < 5; i++) await world.plays("ben", "anna/audio");
+      return (await world.python('ben.frames["anna/video"]')) === seen;
+    });
     const anna = { room: "law", identity: "anna" };
     assert.deepEqual((await call("list_participants", { room: "law" })).participants.map(({ identity, tracks }) => [identity, tracks?.length]), [["anna", 2], ["ben", undefined]]);
     assert.deepEqual(await call("get_participant", { room: "law", identity: "nobody" }), { error: "not_found" });

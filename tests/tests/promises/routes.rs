@@ -54,6 +54,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             ("edge", _)
                 if path.starts_with("/p2p/")
                     || path.starts_with("/rtc")
+                    || path == "/agent"
                     || path.ends_with("/socket") =>
             {
                 slug == "not_a_websocket"
