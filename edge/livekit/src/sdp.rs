@@ -123,9 +123,13 @@ pub fn receiving_only_in(offer: &str, is_used: impl Fn(&str) -> bool) -> String 
     })
 }
 
-/// Keeps bandwidth probes out of these sections of a client's description: str0m needs transport-wide sequence numbers
-/// for them. Chromium takes a probe (SSRC 0) for a further audio stream, and stops playing encrypted audio when it drops that.
-pub fn without_probes(sdp: &str, is_spared: impl Fn(&str) -> bool) -> String {
+/// Keeps bandwidth probes, which need transport-wide sequence numbers, out of the sections in which a client receives audio.
+/// Chromium takes a probe (SSRC 0) for a further stream, and stops playing encrypted audio when it drops that. str0m keeps
+/// a section's first extensions, so this cannot wait for an encrypted track.
+pub fn without_audio_probes(sdp: &str) -> String {
+    let mut spared = sections(sdp);
+    spared.retain(|it| it.kind == Kind::Audio && it.direction != Direction::Sends);
+    let is_spared = |mid: &str| spared.iter().any(|it| it.mid == mid);
     rewrite(sdp, |mid, line| {
         (line.starts_with("a=extmap:") && line.contains("transport-wide-cc") && is_spared(mid))
             .then(String::new)
@@ -177,12 +181,14 @@ mod tests {
     }
 
     #[test]
-    fn only_spared_sections_lose_the_extension_for_probes() {
+    fn only_received_audio_loses_the_extension_for_probes() {
         let line = "a=extmap:3 transport-wide-cc\r\n";
         let sdp = |spared| {
-            format!("v=0\r\nm=audio 9\r\n{spared}a=mid:0\r\n{spared}m=audio 9\r\na=mid:1\r\n{line}")
+            format!(
+                "v=0\r\nm=audio 9 X\r\n{spared}a=recvonly\r\na=mid:0\r\n{spared}m=audio 9 X\r\na=mid:1\r\n{line}"
+            )
         };
-        assert_eq!(without_probes(&sdp(line), |mid| mid == "0"), sdp(""));
+        assert_eq!(without_audio_probes(&sdp(line)), sdp(""));
     }
 
     #[test]

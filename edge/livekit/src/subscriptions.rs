@@ -223,10 +223,6 @@ impl Subscriptions {
         }
     }
 
-    pub fn is_for_encrypted_audio(&self, mid: &str) -> bool {
-        self.sections.iter().any(|it| it.mid == mid && it.is_spent)
-    }
-
     pub fn retain_sections(&mut self, exists: impl Fn(&str) -> bool) {
         self.sections.retain(|section| exists(&section.mid));
     }

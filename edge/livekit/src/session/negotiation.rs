@@ -82,12 +82,9 @@ impl Session {
         let narrowed = sdp::receiving_only_in(&offer.sdp, |mid| {
             is_single && self.subscriptions.track(mid).is_some()
         });
-        let narrowed = sdp::without_probes(&narrowed, |mid| {
-            is_single && self.subscriptions.is_for_encrypted_audio(mid)
-        });
         let answer = self
             .publisher
-            .answer(&narrowed)
+            .answer(&sdp::without_audio_probes(&narrowed))
             .await
             .map_err(|why| self.failure(&why))?;
         let answer = prefer_codec(&answer, |section| {
@@ -124,11 +121,8 @@ impl Session {
             .as_ref()
             .is_some_and(|offer| [0, offer.id].contains(&answer.id));
         if is_current && waiting.take().is_some() {
-            let answer = sdp::without_probes(&answer.sdp, |mid| {
-                self.subscriptions.is_for_encrypted_audio(mid)
-            });
             self.subscriber
-                .accept_answer(&answer)
+                .accept_answer(&sdp::without_audio_probes(&answer.sdp))
                 .await
                 .map_err(|why| self.failure(&why))?;
             self.confirm();
