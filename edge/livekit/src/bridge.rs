@@ -35,7 +35,7 @@ struct Post {
     body: Value,
 }
 
-/// The way of one client's texts into the room's messages.
+/// The path of one client's texts into the room's messages.
 pub(crate) struct Bridge {
     messages: Arc<Messages>,
     room: Arc<Room>,

@@ -58,7 +58,7 @@ pub enum Action {
     List(Room),
     /// Join a room's messages.
     Join(Room),
-    /// Join a room in a session that goes on to [publish and watch](Rooms::authorize_within).
+    /// Join a room in a session that may then [publish and watch](Rooms::authorize_within).
     Meet(Room, Meet),
     /// Moderate a room.
     Administer(Room),
