@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header};
 use longspan_api::ErrorResponse;
 use longspan_http::{Client, Error, Options};
+pub use longspan_proto::text::escape;
 use longspan_tls::Role;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -345,17 +346,4 @@ impl EventStream {
             self.unread.extend(frame.into_data().unwrap_or_default());
         }
     }
-}
-
-/// Percent-encodes a path segment or a query value (RFC 3986 §2.3).
-pub fn escape(text: &str) -> String {
-    use std::fmt::Write;
-    text.bytes().fold(String::new(), |mut escaped, byte| {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-        escaped
-    })
 }

@@ -33,7 +33,10 @@ pub enum NameError {
         limit: usize,
     },
     /// The name has a forbidden character.
-    #[error("{what} {name:?} contains {found:?}; allowed characters: {allowed}")]
+    #[error(
+        "{what} {name:?} contains {found:?}; allowed characters: {allowed}{}",
+        title_hint(what, name)
+    )]
     Character {
         /// What kind of name it is.
         what: &'static str,
@@ -44,6 +47,14 @@ pub enum NameError {
         /// A description of the allowed characters.
         allowed: &'static str,
     },
+}
+
+/// For somebody who has typed a room's [title](crate::room_title).
+fn title_hint(what: &str, title: &str) -> String {
+    match Room::titled(title) {
+        Ok(room) if what == "room" => format!("; if a token names it so, use '{room}'"),
+        _ => String::new(),
+    }
 }
 
 fn check(

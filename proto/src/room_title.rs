@@ -93,6 +93,8 @@ mod tests {
         assert_eq!(Room::titled("~abcdefgh").unwrap().as_str(), "~abcdefgh");
         let room = Room::titled("数学").unwrap();
         assert_eq!(room.as_str(), "~R3J9LqdlcFtm");
+        let refusal = Room::new("数学").unwrap_err().to_string();
+        assert!(refusal.ends_with("use '~R3J9LqdlcFtm'"), "{refusal}");
         let other = Room::titled(&room).unwrap();
         assert_ne!(other, room);
         assert_eq!(title_of(&other), room.as_str());

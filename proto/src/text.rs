@@ -71,6 +71,19 @@ pub fn hex(bytes: &[u8]) -> String {
     })
 }
 
+/// Percent-encodes a path segment or a query value (RFC 3986 §2.3).
+pub fn escape(text: &str) -> String {
+    use std::fmt::Write;
+    text.bytes().fold(String::new(), |mut escaped, byte| {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            escaped.push(char::from(byte));
+        } else {
+            let _ = write!(escaped, "%{byte:02X}");
+        }
+        escaped
+    })
+}
+
 /// The line of the byte `at` in a text, counted from 1.
 pub fn line_of(text: &str, at: usize) -> usize {
     let before = &text.as_bytes()[..at.min(text.len())];

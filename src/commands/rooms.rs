@@ -101,7 +101,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
 
 fn list(rooms: Vec<Room>, limit: Option<usize>) -> String {
     let page = table! { room in &rooms;
-        "ROOM" => room.room,
+        "ROOM" => with_title(&room.room),
         "TENANT" => room.tenant,
         "STREAMS" => output::join(room.streams.iter().map(|it| &it.stream), ", "),
         "EDGES" => output::join(room.edges.iter().map(|it| &it.edge), ", "),
@@ -111,6 +111,14 @@ fn list(rooms: Vec<Room>, limit: Option<usize>) -> String {
     match rooms.last().filter(|_| Some(rooms.len()) == limit) {
         Some(Room { tenant, room, .. }) => format!("{page}next page: --after {tenant}/{room}\n"),
         None => page,
+    }
+}
+
+/// A room's name, and the text that it encodes.
+fn with_title(name: &str) -> String {
+    match longspan_proto::room_title::title_of(name) {
+        title if title == name => title,
+        title => format!("{name} {title:?}"),
     }
 }
 

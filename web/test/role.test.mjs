@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { canTeach, isRoomAdmin } = await load("classroom/role.ts");
+const { canTeach, isRoomAdmin, titleIn } = await load("classroom/role.ts");
 const token = (claims) => `x.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.y`;
 
 test("a token that may call others on stage is a teacher's", () => {
@@ -22,4 +22,9 @@ test("a room's administrator teaches, unless her grants leave out the stage", ()
 
 test("other tokens do not say", () => {
   for (const it of [token({ sub: "anna" }), "", "a.b.c", "no token", token({ messages: { publish: 5 } })]) assert.equal(canTeach(it), null);
+});
+
+test("a room whose name encodes a text is shown by that text", () => {
+  const own = token({ video: { room: "数学" } });
+  assert.deepEqual([titleIn(own, "~R3J9LqdlcFtm"), titleIn("", "~R3J9LqdlcFtm"), titleIn(own, "art")], ["数学", "~R3J9LqdlcFtm", "art"]);
 });

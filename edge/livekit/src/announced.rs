@@ -22,7 +22,8 @@ const REMEMBERED: usize = 512;
 #[derive(Debug, Default)]
 pub(crate) struct Announced {
     participants: Participants,
-    left: VecDeque<Arc<Record>>,
+    /// Each with its `DisconnectReason`.
+    left: VecDeque<(Arc<Record>, i32)>,
     levels: BTreeMap<String, f32>,
     version: u32,
 }
@@ -49,7 +50,12 @@ impl Announced {
     }
 
     /// The next changes for the client with this identity. Call it until it returns `None`.
-    pub fn poll(&mut self, view: &Participants, own: &str) -> Option<Changes> {
+    pub fn poll(
+        &mut self,
+        view: &Participants,
+        own: &str,
+        reason_of: impl Fn(&str) -> Option<i32>,
+    ) -> Option<Changes> {
         let is_current = |identity: &String, record: &Record| {
             view.get(identity)
                 .is_some_and(|it| it.info.sid == record.info.sid && !it.is_hidden())
@@ -65,8 +71,11 @@ impl Announced {
             is_told
         });
         for (_, record) in Vec::from_iter(gone) {
-            changes.participants.push(self.versioned(left(&record)));
-            self.left.push_back(record);
+            let reason = reason_of(&record.info.sid).unwrap_or_default();
+            changes
+                .participants
+                .push(self.versioned(left(&record, reason)));
+            self.left.push_back((record, reason));
         }
         self.left
             .drain(..self.left.len().saturating_sub(REMEMBERED));
@@ -98,13 +107,16 @@ impl Announced {
 
     /// Everything that a client may have missed before it resumed, in batches.
     pub fn repeat(&self) -> Vec<Vec<ParticipantInfo>> {
-        let gone = self.left.iter().filter(|it| {
+        let gone = self.left.iter().filter(|(it, _)| {
             (self.participants.get(&it.info.identity))
                 .is_none_or(|present| present.info.sid != it.info.sid)
         });
         let present = self.participants.values().map(|record| record.info.clone());
         let (mut batches, mut bytes) = (Vec::<Vec<_>>::new(), 0);
-        for info in gone.map(|record| left(record)).chain(present) {
+        for info in gone
+            .map(|(record, reason)| left(record, *reason))
+            .chain(present)
+        {
             let info = ParticipantInfo {
                 version: self.version,
                 ..info
@@ -144,9 +156,10 @@ impl Announced {
 }
 
 /// Some SDKs apply all of it to their participant before they report the leave.
-fn left(record: &Record) -> ParticipantInfo {
+fn left(record: &Record, disconnect_reason: i32) -> ParticipantInfo {
     ParticipantInfo {
         state: State::Disconnected.into(),
+        disconnect_reason,
         tracks: Vec::new(),
         ..record.info.clone()
     }
@@ -200,7 +213,7 @@ mod tests {
     fn a_client_learns_each_change_once_and_all_again_after_a_resume() {
         let mut announced = Announced::default();
         let mut poll = |records: &[&Arc<Record>]| {
-            let changes = announced.poll(&merge(records.iter().copied()), "me");
+            let changes = announced.poll(&merge(records.iter().copied()), "me", |_| None);
             told(&changes.unwrap_or_default().participants)
         };
         let (me, anna, ben) = (
@@ -223,19 +236,28 @@ mod tests {
     }
 
     #[test]
-    fn those_who_leave_keep_their_metadata_and_are_told_in_batches() {
+    fn those_who_leave_keep_their_metadata_and_reason_and_are_told_in_batches() {
         let records = Vec::from_iter((0..100).map(|number| {
             let mut record = session(&number.to_string(), &number.to_string(), 0);
             Arc::make_mut(&mut record).info.metadata = "x".repeat(8_000);
             record
         }));
         let mut announced = Announced::default();
-        while announced.poll(&merge(records.iter()), "me").is_some() {}
-        let batches = std::iter::from_fn(|| announced.poll(&Participants::new(), "me"));
+        while announced
+            .poll(&merge(records.iter()), "me", |_| None)
+            .is_some()
+        {}
+        let batches =
+            std::iter::from_fn(|| announced.poll(&Participants::new(), "me", |_| Some(1)));
         let batches = Vec::from_iter(batches.map(|changes| changes.participants));
         for batches in [batches, announced.repeat()] {
             assert_eq!((batches.len(), batches.concat().len()), (4, 100));
-            assert!(batches.concat().iter().all(|it| it.metadata.len() == 8_000));
+            assert!(
+                batches
+                    .concat()
+                    .iter()
+                    .all(|it| (it.metadata.len(), it.disconnect_reason) == (8_000, 1))
+            );
         }
     }
 }

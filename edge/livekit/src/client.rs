@@ -76,6 +76,7 @@ impl Application {
         let own = ParticipantInfo {
             sid: self.sid.clone(),
             kind: self.profile.kind,
+            joined_at: longspan_clock::unix_seconds() as i64,
             ..ParticipantInfo::default()
         };
         let meet = Meet {

@@ -74,6 +74,7 @@ fn summary(own: &ParticipantInfo, track: &TrackInfo) -> ParticipantInfo {
     ParticipantInfo {
         sid: own.sid.clone(),
         kind: own.kind,
+        joined_at: own.joined_at,
         tracks: vec![track],
         ..ParticipantInfo::default()
     }

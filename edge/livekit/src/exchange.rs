@@ -267,12 +267,16 @@ impl Sent {
         let is_behind = self.seq < state.backlog.end();
         let has_left = self.revision.is_none() || self.records.len() > state.records().count();
         if has_left && !is_behind {
-            self.records = state
-                .records()
-                .map(|it| (it.info.sid.clone(), it.clone()))
-                .collect();
+            let present = state.records().map(|it| (it.info.sid.clone(), it.clone()));
+            let before = std::mem::replace(&mut self.records, present.collect());
+            let gone = before
+                .into_keys()
+                .filter(|sid| !self.records.contains_key(sid));
             update.present = Some(Present {
                 sids: self.records.keys().cloned().collect(),
+                reasons: gone
+                    .filter_map(|sid| state.reason(&sid).map(|reason| (sid, reason)))
+                    .collect(),
             });
         }
         if !has_left || !is_behind {

@@ -1,13 +1,14 @@
 //! The tracks, speakers and data packets of a room's participants: at this edge, and at the edges that it follows.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, VecDeque},
     sync::{Arc, Weak},
     time::Instant,
 };
 
 use livekit_protocol::{
-    MuteRoomTrackRequest, SpeakerInfo, UpdateParticipantRequest, UpdateSubscriptionsRequest,
+    DisconnectReason, MuteRoomTrackRequest, SpeakerInfo, UpdateParticipantRequest,
+    UpdateSubscriptionsRequest,
 };
 use longspan_proto::ids::{NodeId, RoomName};
 use parking_lot::Mutex;
@@ -31,6 +32,9 @@ const MAX_MAIL: usize = 8_192;
 
 /// The loudest speakers that clients are told of.
 const SPEAKERS: usize = 16;
+
+/// The latest leaves, whose reasons are known.
+const REASONS: usize = 128;
 
 /// What a session gets from others.
 pub(crate) enum Mail {
@@ -78,6 +82,8 @@ pub(crate) struct State {
     edges: HashMap<NodeId, Remote>,
     /// The controllers have named the edges.
     is_listed: bool,
+    /// Why participants have left any edge: their IDs with a `DisconnectReason`, the latest first.
+    reasons: VecDeque<(String, i32)>,
 }
 
 struct Local {
@@ -121,6 +127,16 @@ impl State {
             active: true,
         };
         self.speakers.iter().map(speaker).collect()
+    }
+
+    /// Why a participant has just left.
+    pub fn reason(&self, sid: &str) -> Option<i32> {
+        Some(self.reasons.iter().find(|(it, _)| it == sid)?.1)
+    }
+
+    fn set_reason(&mut self, sid: String, reason: i32) {
+        self.reasons.push_front((sid, reason));
+        self.reasons.truncate(REASONS);
     }
 
     fn deliver(&self, packet: Packet, sender: &str) {
@@ -246,6 +262,11 @@ impl Meeting {
             .records
             .extend(records.map(|record| (record.info.sid.clone(), Arc::new(record))));
         if let Some(mut present) = update.present {
+            for (sid, reason) in present.reasons {
+                if remote.records.contains_key(&sid) {
+                    state.set_reason(sid, reason);
+                }
+            }
             present.sids.sort_unstable();
             remote
                 .records
@@ -340,6 +361,14 @@ impl Seat {
             local.record = Arc::new(record.clone());
             self.meeting.local_changed(&mut state);
         }
+    }
+
+    /// What the others are told when it is dropped.
+    pub fn set_reason(&self, reason: DisconnectReason) {
+        self.meeting
+            .state
+            .lock()
+            .set_reason(self.sid.clone(), reason.into());
     }
 
     /// 0: it does not speak.

@@ -101,6 +101,9 @@ pub(crate) struct Update {
 pub(crate) struct Present {
     #[prost(string, repeated, tag = "1")]
     pub sids: Vec<String>,
+    /// The `DisconnectReason` of those who have just left. Only with the feature `livekit_apps`.
+    #[prost(btree_map = "string, int32", tag = "2")]
+    pub reasons: BTreeMap<String, i32>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -48,6 +48,7 @@ test("applications", async (t) => {
     await world.python("anna.speak()");
     await world.plays("ben", `${long}/audio`);
     assert.deepEqual([await world.python("ben.room.name"), await rooms(room)], [room, [room]]);
+    assert.ok(world.longspan("room", "ls", "--tenant", "school").includes(json(room)));
     await world.python("[await anna.leave(), await ben.leave()]");
     await within("both have ended", async () => (await rooms(room, "unused")).length === 0);
     await world.join(t, "chen", hk, world.token(room, "chen"));
@@ -62,6 +63,14 @@ test("applications", async (t) => {
     await world.plays("ben", "anna/audio");
     process.kill(await other('__import__("os").getpid()'), "SIGKILL");
     await world.becomes('ben.qualities.get("anna")', "QUALITY_LOST");
+  });
+
+  await t.test("participants at any edge learn why another has left", async (t) => {
+    for (const [name, url] of [["anna", hk], ["ben", sg], ["chen", hk], ["dara", hk]]) await world.join(t, name, url, world.token("leaves", name));
+    await world.becomes("[len(it.room.remote_participants) for it in (anna, ben)]", [3, 3]);
+    await world.python("chen.leave()");
+    await call("remove_participant", { room: "leaves", identity: "dara" });
+    for (const name of ["anna", "ben"]) await world.becomes(`[${name}.reasons.get(it) for it in ("chen", "dara")]`, ["CLIENT_INITIATED", "PARTICIPANT_REMOVED"]);
   });
 
   await t.test("agents are dispatched to another region, and transcribe for a user", async (t) => {
@@ -98,7 +107,7 @@ test("applications", async (t) => {
   });
 
   const { s3, objects } = await useMinio(world.backbone, "HK", undo);
-  const start = (room, upload = s3, more = {}) => call("egress.start_room_composite_egress", { room_name: room, file_outputs: [{ filepath: "app/{room_name}", s3: upload }], ...more });
+  const start = (room, upload = s3, more = {}) => call("egress.start_room_composite_egress", { room_name: room, file_outputs: [{ filepath: "app/#1 {room_name}", s3: upload }], ...more });
   const stop = async ({ egressId }) => {
     assert.equal((await call("egress.stop_egress", { egress_id: egressId })).status, "EGRESS_ENDING");
     await within("it has ended", async () => !(await call("egress.list_egress", { active: true })).items);
@@ -109,7 +118,7 @@ test("applications", async (t) => {
     const events = [];
     const receiver = createServer(async (request, response) => response.end(String(events.push(JSON.parse(await text(request))))));
     world.longspan("webhook", "create", await listen(t, receiver), "--tenant", "school", "--livekit-key", world.key.id);
-    world.longspan("room", "create", "law", "--tenant", "school", "--residency", "HK");
+    world.longspan("room", "create", "law", "--tenant", "school", "--residency", "HK", "--metadata", "term 1");
     await world.join(t, "anna", hk, world.token("law", "anna"));
     await world.join(t, "ben", hk, world.token("law", "ben"));
     await world.python("anna.publish()");
@@ -124,9 +133,12 @@ test("applications", async (t) => {
     await world.becomes("ben.room.is_recording", true);
     await world.plays("ben", "anna/audio", "anna/video");
     const { status, error, fileResults: [file] } = await stop(started);
-    assert.deepEqual([status, error, file.location], ["EGRESS_COMPLETE", undefined, `${s3.endpoint}/lessons/app/law.mp4`]);
-    await within("the bucket has it", async () => (await objects()).includes("app/law.mp4"));
+    assert.deepEqual([status, error, file.location], ["EGRESS_COMPLETE", undefined, `${s3.endpoint}/lessons/app/%231%20law.mp4`]);
+    await within("the bucket has it", async () => (await objects()).includes("app/#1 law.mp4"));
     await within("the last webhook", () => events.some(({ event }) => event === "egress_ended"));
+    const { room, participant, createdAt } = events.find((it) => it.event === "participant_joined" && it.room.name === "law");
+    assert.equal(room.metadata, "term 1");
+    for (const time of [room.creationTime, participant.joinedAt]) assert.ok(time > 0 && time <= createdAt, time);
     assert.deepEqual(events.filter((it) => it.egressInfo).map(({ event, egressInfo }) => `${event} ${egressInfo.status}`),
       ["egress_started EGRESS_ACTIVE", "egress_updated EGRESS_ENDING", "egress_ended EGRESS_COMPLETE"]);
   });

@@ -36,6 +36,8 @@ class Client:
             self.room.on(name, lambda *_, name=name: self.events.update([name]))
         self.room.register_byte_stream_handler("file", lambda reader, _: self.start(self.read_file(reader)))
         self.texts, self.qualities = [], {}
+        self.reasons = {}
+        self.room.on("participant_disconnected", self.note_leave)
         self.room.on("connection_quality_changed", lambda who, it: self.qualities.update({who.identity: it.name}))
         for topic in ("lk.chat", "lk.transcription"):
             self.room.register_text_stream_handler(topic, lambda *arguments: self.start(self.read_text(*arguments)))
@@ -49,6 +51,9 @@ class Client:
 
     def receive(self, packet):
         self.data.append([packet.participant and packet.participant.identity, packet.topic, packet.data.decode()])
+
+    def note_leave(self, who):
+        self.reasons[who.identity] = rtc.DisconnectReason.Name(who.disconnect_reason or 0)
 
     async def read_text(self, reader, sender):
         self.texts.append([sender, await reader.read_all()])

@@ -23,6 +23,7 @@ import { Lesson } from "./lesson";
 import { LocalEdge } from "./local-edge";
 import { Recordings } from "./recordings";
 import { Replays } from "./replays";
+import { titleIn } from "./role";
 import { mediaOf, recordedStreams } from "./roster";
 import { Stage, type StageTile } from "./stage";
 import { codecLimits, Leavers, presentersOf, programmesOf, type Tile, tilesOf, withSpeakers } from "./stage-plan";
@@ -41,7 +42,7 @@ const via = new URLSearchParams(location.search).get("via");
 const address = addressOf(location.href);
 const onController = address === null;
 const adminToken = onController ? tokens.token() : null;
-byId("room-name").textContent = address?.room ?? "";
+byId("room-name").textContent = titleIn(api.userToken ?? "", address?.room ?? "");
 byId("dashboard").hidden = !onController;
 if (address) Object.assign(byId("check"), { hidden: false, href: api.withToken(`${address.edge}/check/${encodeURIComponent(address.room)}`) });
 byId<HTMLDetailsElement>("connection").open = onController;
@@ -231,6 +232,8 @@ function show(): void {
   const { count, isWhole } = lesson.present;
   const { roster, me } = lesson;
   const group = lesson.group?.number ?? 0;
+  // A programme is named by its stream, which may be a member's own.
+  const nameOf = (name: string) => lesson.nameOf((name.includes("~") && [...roster.keys()].find((it) => schema.streamOf(it) === name)) || name);
   const isHere = (member: string) => !isWhole || (roster.has(member) && roster.get(member)?.group === lesson.group?.room);
   const speaksInGroup = (member: string) => streams.includes(streamIn(member, group)) || (member === me && studio.isLive);
   const speakers = group === 0 ? onStage : [...roster.keys()].filter(speaksInGroup).map((member) => ({ member, stage: { audio: true, video: true } }));
@@ -244,7 +247,7 @@ function show(): void {
   const members = known && known.members >= LARGE_CLASS ? known.members : count;
   audience = audienceTransport({ via, members, isTeacher: lesson.isTeacher, cdn, hasP2p: stage.hasP2p, prefersWebrtc }, audience);
   const tiles = tilesOf({
-    streams, ...codecLimits(known?.streams ?? [], via), group, stage: speakers, programme: ui.stream.value || null, isHere, me: replay ? [] : lesson.names, nameOf: (member) => lesson.nameOf(member),
+    streams, ...codecLimits(known?.streams ?? [], via), group, stage: speakers, programme: ui.stream.value || null, isHere, me: replay ? [] : lesson.names, nameOf,
     isPublishing: studio.isLive, audience, isMultiplexed: order.every((url) => url.startsWith("https:")),
   });
   document.title = ui.room.value ? `${ui.room.value} · Longspan` : "Longspan";

@@ -1,6 +1,6 @@
 // What a token lets its user do, as far as the page needs to know. The edges check it. Pure.
 
-interface Claims { sub?: unknown; name?: unknown; video?: { hidden?: boolean; canPublishData?: boolean; roomAdmin?: boolean; canReplay?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
+interface Claims { sub?: unknown; name?: unknown; video?: { room?: unknown; hidden?: boolean; canPublishData?: boolean; roomAdmin?: boolean; canReplay?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
 
 /** Whether a token is a teacher's: it lets its user call others on stage. Null: it does not say. */
 export const canTeach = (token: string) => hasGrant(token, "stage");
@@ -26,6 +26,12 @@ export function nameIn(token: string): string {
 export function identityIn(token: string): string {
   const identity = claimsOf(token)?.sub;
   return typeof identity === "string" ? identity : "";
+}
+
+/** A room's name for people: the token's text, if `room` encodes one. */
+export function titleIn(token: string, room: string): string {
+  const title = claimsOf(token)?.video?.room;
+  return room.startsWith("~") && typeof title === "string" ? title : room;
 }
 
 /** Whether the edges enforce its user's decisions. */

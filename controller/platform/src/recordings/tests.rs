@@ -366,6 +366,22 @@ fn the_second_format_of_a_recordings_record_is_read() {
 }
 
 #[test]
+fn what_is_stored_for_livekits_applications_is_read_whole() {
+    use longspan_core::state::controls::resource::{Control, Tenant};
+    fn check<T: serde::Serialize + serde::de::DeserializeOwned>(line: &str) {
+        let read = serde_json::json!(serde_json::from_str::<T>(line).unwrap());
+        let stored: serde_json::Map<_, _> = serde_json::from_str(line).unwrap();
+        for (field, value) in stored.iter().filter(|(field, _)| *field != "quotas") {
+            assert_eq!(read[field], *value, "{field}");
+        }
+    }
+    let lines = Vec::from_iter(include_str!("fixture-livekit.jsonl").lines());
+    check::<Tenant>(lines[0]);
+    check::<Control>(lines[1]);
+    check::<Progress>(lines[2]);
+}
+
+#[test]
 fn a_recording_stays_confined_when_its_rooms_policy_has_expired() {
     let mut world = World::new();
     let both = BTreeSet::from(["CN".to_owned(), "SG".to_owned()]);

@@ -10,8 +10,9 @@ use longspan_api::{RoomEvent, RoomEventType};
 use longspan_clock::unix_seconds;
 use longspan_core::state::query;
 use longspan_proto::{
+    control::RoomControl,
     features::LIVEKIT,
-    ids::Tenant,
+    ids::{RoomName, Tenant},
     livekit::{room_sid, sid},
     room_title::title_of,
 };
@@ -55,8 +56,17 @@ impl Webhooks {
     ) -> Result<Result<Request<Bytes>, String>, Error> {
         let secret = self.secret(tenant, key).await?;
         let secret = secret.ok_or_else(|| no_secret(tenant, key));
+        let name = event.data.room.parse().map(|room| RoomName {
+            tenant: tenant.clone(),
+            room,
+        });
+        let control = self
+            .cx
+            .backbone
+            .inspect(move |state| name.map(|name| query::room_control(state, &name)));
+        let control = control.await?.unwrap_or_default();
         Ok(secret.and_then(|secret| {
-            let (body, now) = (payload(event).to_string(), unix_seconds());
+            let (body, now) = (payload(event, &control).to_string(), unix_seconds());
             let hash = STANDARD.encode(digest(&SHA256, body.as_bytes()));
             let claims = json!({"iss": key, "nbf": now, "exp": now + VALIDITY_S, "sha256": hash});
             let secret = EncodingKey::from_secret(secret.as_bytes());
@@ -82,11 +92,11 @@ pub(super) fn has_track_events(event: &RoomEvent) -> bool {
     matches!(
         event.kind,
         RoomEventType::StreamStarted | RoomEventType::StreamEnded
-    ) && !event.data.livekit.is_empty()
+    ) && WebhookEvent::decode(&event.data.livekit[..]).is_ok_and(|it| it.participant.is_some())
 }
 
 /// An event that LiveKit lacks keeps its name, with `_` for the dot.
-fn payload(event: &RoomEvent) -> Value {
+fn payload(event: &RoomEvent, control: &RoomControl) -> Value {
     let data = &event.data;
     let own = WebhookEvent::decode(&data.livekit[..]).unwrap_or_default();
     let name = match &event.kind {
@@ -102,14 +112,26 @@ fn payload(event: &RoomEvent) -> Value {
         "createdAt": (data.at_ms / 1_000).to_string(),
         "room": {"sid": room_sid(&data.tenant, &data.room), "name": title_of(&data.room)},
     });
+    if let Some(room) = own.room.filter(|it| it.creation_time_ms > 0) {
+        payload["room"]["creationTime"] = (room.creation_time_ms / 1_000).to_string().into();
+        payload["room"]["creationTimeMs"] = room.creation_time_ms.to_string().into();
+        // Otherwise these are a later class's.
+        if control.ended_ms < room.creation_time_ms as u64 {
+            payload["room"]["metadata"] = json!(control.metadata);
+            payload["room"]["maxParticipants"] = control.max_participants.into();
+        }
+    }
     if let Some(identity) = &data.identity {
         let name = data.name.as_deref().unwrap_or_default();
-        let (sid, kind) = own.participant.map_or_else(
+        let (sid, kind) = own.participant.as_ref().map_or_else(
             || (sid("PA", identity), Kind::Ingress),
             |it| (it.sid.clone(), it.kind()),
         );
         payload["participant"] =
             json!({"sid": sid, "kind": kind, "identity": identity, "name": name});
+        if let Some(participant) = own.participant {
+            payload["participant"]["joinedAt"] = participant.joined_at.to_string().into();
+        }
     }
     if let Some(egress) = own.egress_info {
         payload["egressInfo"] = json!(egress);

@@ -347,6 +347,10 @@ pub(crate) fn payload(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
             missing_ms: None,
             restream: None,
             livekit: WebhookEvent {
+                room: Some(livekit_protocol::Room {
+                    creation_time_ms: event.class_ms as i64,
+                    ..Default::default()
+                }),
                 participant,
                 track,
                 ..WebhookEvent::default()

@@ -129,7 +129,7 @@ pub(crate) struct Session {
 /// Why a session ends.
 enum End {
     /// The client has left, or is gone.
-    Gone(&'static str),
+    Gone(DisconnectReason, &'static str),
     /// It is told to leave, or to join again.
     Leave(DisconnectReason, Next, &'static str),
 }
@@ -183,9 +183,12 @@ impl Session {
         let _movable = self.service.streams.rooms.movable.token();
         self.socket = Some(socket);
         let Err(end) = self.serve().await;
-        let (End::Gone(slug) | End::Leave(_, _, slug)) = end;
+        let (End::Gone(reason, slug) | End::Leave(reason, _, slug)) = end;
+        if self.track_events.is_some() {
+            self.seat.set_reason(reason);
+        }
         self.permit.set_end(slug);
-        let (End::Leave(reason, next, _), Some(socket)) = (end, self.socket.take()) else {
+        let (End::Leave(_, next, _), Some(socket)) = (end, self.socket.take()) else {
             return;
         };
         rejected(slug);
@@ -330,7 +333,9 @@ impl Session {
 
     fn tick(&mut self) -> Result<bool, End> {
         if self.heard.elapsed() > ABSENCE {
-            self.socket.as_ref().ok_or(End::Gone("timeout"))?;
+            self.socket
+                .as_ref()
+                .ok_or(End::Gone(DisconnectReason::ConnectionTimeout, "timeout"))?;
             self.lose_socket();
         }
         self.check_negotiation()?;

@@ -206,7 +206,7 @@ impl Session {
         let view = meeting.view.borrow().clone();
         let others = self
             .announced
-            .poll(&view, &self.base.identity)
+            .poll(&view, &self.base.identity, |_| None)
             .unwrap_or_default();
         (self.own, self.room_info) = (self.record().info, self.describe_room());
         let response = JoinResponse {

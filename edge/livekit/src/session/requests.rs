@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use livekit_protocol::{
-    AddTrackRequest, MuteTrackRequest, Pong, RequestResponse, SignalRequest,
+    AddTrackRequest, DisconnectReason, MuteTrackRequest, Pong, RequestResponse, SignalRequest,
     SubscriptionPermission, TrackPublishedResponse, TrackType, UpdateParticipantMetadata,
     UpdateSubscription,
     participant_info::State,
@@ -54,7 +54,7 @@ impl Session {
             return if self.base.state() == State::Active {
                 Ok(false)
             } else {
-                Err(End::Gone("disconnected"))
+                Err(End::Gone(DisconnectReason::SignalClose, "disconnected"))
             };
         };
         self.meter.received(bytes.len());
@@ -81,7 +81,9 @@ impl Session {
             ))
         };
         match request {
-            Request::Leave(_) => return Err(End::Gone("disconnected")),
+            Request::Leave(_) => {
+                return Err(End::Gone(DisconnectReason::ClientInitiated, "disconnected"));
+            }
             Request::Offer(offer) => self.answer(offer).await?,
             Request::Answer(answer) => self.accept(answer).await?,
             Request::AddTrack(track) => self.add_track(track),

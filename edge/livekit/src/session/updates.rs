@@ -108,7 +108,9 @@ impl Session {
                 "duplicate_identity",
             ));
         }
-        while let Some(changes) = self.announced.poll(&view, &self.base.identity) {
+        let meeting = self.seat.meeting.clone();
+        let reason_of = |sid: &str| meeting.read(|state| state.reason(sid));
+        while let Some(changes) = self.announced.poll(&view, &self.base.identity, reason_of) {
             if !changes.participants.is_empty() {
                 self.send(Response::Update(ParticipantUpdate {
                     participants: changes.participants,

@@ -2,7 +2,7 @@
 
 use livekit_protocol::{EgressInfo, EgressStatus, FileInfo, WebhookEvent};
 use longspan_api::RoomEventType;
-use longspan_proto::{livekit::room_sid, room_title::title_of};
+use longspan_proto::{livekit::room_sid, room_title::title_of, text::escape};
 use prost::Message;
 
 use crate::recordings::recording::Recording;
@@ -21,8 +21,9 @@ impl Recording {
             Some(Ok(bytes)) => (EgressStatus::EgressComplete, *bytes as i64, ""),
             Some(Err(why)) => (EgressStatus::EgressFailed, 0, &**why),
         };
+        let path = Vec::from_iter(egress.key.split('/').map(escape)).join("/");
         let location =
-            (size > 0 && !egress.url.is_empty()).then(|| format!("{}/{}", egress.url, egress.key));
+            (size > 0 && !egress.url.is_empty()).then(|| format!("{}/{path}", egress.url));
         let details = (size > 0 && !self.is_complete())
             .then(|| format!("it is incomplete; see longspan recording show {}", self.id));
         Some(EgressInfo {
