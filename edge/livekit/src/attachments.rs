@@ -8,6 +8,7 @@ use longspan_rooms::{Permit, metrics::rejected};
 use longspan_streams::{
     Streams,
     publish::{End, Refused},
+    subscribe::Selection,
 };
 use longspan_webrtc::{OpenError, Peer, PublishError, Publishing, Sections, View};
 use tokio::{
@@ -93,6 +94,19 @@ impl Attachments {
             watched: BTreeMap::new(),
             published: BTreeMap::new(),
             reports,
+        }
+    }
+
+    /// See [`Peer::prefetch_audio`].
+    pub fn prefetch_audio(&self, stream: &str, is_encrypted: bool) {
+        let Context {
+            permit, subscriber, ..
+        } = &*self.context;
+        if let Ok(stream) = Stream::new(stream) {
+            subscriber.prefetch_audio(
+                Selection::new(permit.access.room.clone(), stream),
+                is_encrypted,
+            );
         }
     }
 

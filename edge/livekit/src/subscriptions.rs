@@ -208,6 +208,24 @@ impl Subscriptions {
             .map(|(id, info)| (id, kind_of(info)))
     }
 
+    /// The streams, and whether each is encrypted, of which only the audio is wanted and has no section yet. None unless
+    /// [`MAX_MUTED`] is reached: only then does an unmuted voice need a negotiation.
+    pub fn awaited_voices(&self) -> impl Iterator<Item = (&str, bool)> {
+        let is_limited = self.wanted.values().filter(|it| it.muted).count() >= MAX_MUTED;
+        let is_alone = |info: &TrackInfo| {
+            self.wanted
+                .values()
+                .filter(|it| it.stream == info.stream)
+                .count()
+                == 1
+        };
+        let unplaced = is_limited.then(|| self.unplaced()).into_iter().flatten();
+        unplaced
+            .map(|(id, _)| &self.wanted[id])
+            .filter(move |it| kind_of(it) == Kind::Audio && !it.muted && is_alone(it))
+            .map(|it| (it.stream.as_str(), self.encrypted.contains(&it.stream)))
+    }
+
     /// Adds the sections that are new.
     pub fn add_sections(&mut self, sections: impl Iterator<Item = (String, Kind)>) {
         for (mid, kind) in sections {
@@ -438,6 +456,9 @@ mod tests {
             2
         );
         assert_eq!(all.wanted.len(), MAX_MUTED + 2);
+        Arc::make_mut(&mut class[99]).info.tracks[0].muted = false;
+        update(&mut all, &class);
+        assert_eq!(Vec::from_iter(all.awaited_voices()), [("p99", false)]);
     }
 
     #[test]

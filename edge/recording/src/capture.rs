@@ -31,14 +31,13 @@ use tokio::{
 use crate::{
     index::{Entry, Messages, sha256},
     manifest::PAGE_MS,
+    prelude::Prelude,
     spool::Spool,
 };
 
 /// Decode times begin this long before the recording, in µs, so that no drift of a publisher's clock makes them
 /// negative.
 const LEAD: u64 = 3_600_000_000;
-/// Groups that arrive within this time may be from a cache, and from before the recording.
-const CACHED: Duration = Duration::from_secs(2);
 /// How often groups are checked for timeouts, and messages are written.
 const TICK: Duration = Duration::from_secs(1);
 /// Messages are written sooner when they have this many bytes.
@@ -156,7 +155,12 @@ impl Capture {
                 return sleep(TICK).await;
             }
         };
-        let (clock, began, mut ticks) = (Clock::default(), Instant::now(), interval(TICK));
+        let (clock, mut prelude, mut ticks) =
+            (Clock::default(), Prelude::default(), interval(TICK));
+        let is_wanted = |prelude: &Prelude, generation, segment: &Segment| {
+            segment.at + segment.duration > self.started_ms * 1_000
+                || !prelude.has(clock.now(), (generation, segment.group))
+        };
         let origin = (self.started_ms * 1_000).saturating_sub(LEAD);
         let mut current: Option<(Generation, Cutter)> = None;
         let ended = self.ended();
@@ -190,10 +194,14 @@ impl Capture {
                     _,
                 ) => {
                     let before = current.replace((generation, Cutter::new(catalog, origin)));
-                    self.finish(&stream, before, None).await;
+                    self.finish(&stream, before, None, |generation, it| {
+                        is_wanted(&prelude, generation, it)
+                    })
+                    .await;
                 }
                 (Some(Event::Catalog(catalog)), Some((_, cutter))) => cutter.set_catalog(catalog),
-                (Some(Event::Track(kind, event)), Some((_, cutter))) => {
+                (Some(Event::Track(kind, event)), Some((generation, cutter))) => {
+                    prelude.receive(clock.now(), (*generation, event.group()));
                     cutter.push(clock.now(), kind, event);
                 }
                 _ => {}
@@ -202,15 +210,18 @@ impl Capture {
                 && let Some((generation, cutter)) = &mut current
                 && let Some(segment) = cutter.poll(clock.now())
             {
-                // Later ones are kept whatever their time, which a wrong clock may have given them.
-                let is_earlier = segment.at + segment.duration <= self.started_ms * 1_000;
-                if !is_earlier || began.elapsed() > CACHED {
+                if is_wanted(&prelude, *generation, &segment) {
                     self.store(&stream, *generation, segment).await;
                 }
             }
         }
-        self.finish(&stream, current, end.and_then(|end| end.at_ms))
-            .await;
+        self.finish(
+            &stream,
+            current,
+            end.and_then(|end| end.at_ms),
+            |generation, it| is_wanted(&prelude, generation, it),
+        )
+        .await;
         if let Some(refused) = reader.encrypted() {
             let mut state = self.room.state();
             let is_over = state.wait_for(|state| {
@@ -229,10 +240,13 @@ impl Capture {
         stream: &Stream,
         cutter: Option<(Generation, Cutter)>,
         until_ms: Option<u64>,
+        is_wanted: impl Fn(Generation, &Segment) -> bool,
     ) {
         if let Some((generation, cutter)) = cutter {
             for segment in cutter.finish(until_ms.map(|it| it * 1_000)) {
-                self.store(stream, generation, segment).await;
+                if is_wanted(generation, &segment) {
+                    self.store(stream, generation, segment).await;
+                }
             }
         }
     }

@@ -33,6 +33,7 @@ mod outage;
 pub mod pack;
 pub mod pages;
 mod playlist;
+mod prelude;
 #[cfg(test)]
 mod random_faults;
 mod recent;

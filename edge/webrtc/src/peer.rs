@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use longspan_rooms::Permit;
-use longspan_streams::publish::End;
+use longspan_streams::{publish::End, subscribe::Selection};
 use parking_lot::Mutex;
 use str0m::change::{SdpAnswer, SdpOffer};
 use tokio::sync::{mpsc, watch};
@@ -141,6 +141,11 @@ impl Peer {
         let connection = &self.connection;
         (connection.run(move |session, now, outbox| session.send(data, is_reliable, now, outbox)))
             .await;
+    }
+
+    /// Requests a stream from the backbone, while the section for its audio is still negotiated.
+    pub fn prefetch_audio(&self, stream: Selection, is_encrypted: bool) {
+        self.server.prefetch_audio(stream, is_encrypted);
     }
 
     /// Sends a stream to the client until that ends, or the future is dropped.

@@ -38,6 +38,17 @@ pub(crate) struct Admitted {
     pub decrypts: bool,
 }
 
+/// What a viewer with these sections reads of a stream.
+fn for_lines(stream: Selection, lines: Lines, decrypts: bool) -> Selection {
+    Selection {
+        audio: Some(AudioCodec::Opus),
+        player: lines.player(),
+        waits: true,
+        decrypts,
+        ..stream
+    }
+}
+
 impl Server {
     /// Accepts a viewer's offer. The stream need not be published yet.
     pub async fn play(&self, permit: Permit, offer: String) -> Result<Opened, OpenError> {
@@ -67,6 +78,22 @@ impl Server {
         })
     }
 
+    /// Brings a stream to this edge for a viewer of its audio, who is about to come.
+    pub(crate) fn prefetch_audio(&self, stream: Selection, decrypts: bool) {
+        let selection = for_lines(
+            stream,
+            Lines {
+                video: None,
+                audio: None,
+            },
+            decrypts,
+        );
+        // The viewer reports a failure.
+        let _ = self
+            .streams
+            .feed(&selection, self.streams.limits.linger, RtcFeed::new);
+    }
+
     /// Adds the stream to a session, until it ends or the viewer must leave. The task ends with it.
     pub(crate) async fn start_playing(
         &self,
@@ -82,13 +109,7 @@ impl Server {
         view: View,
     ) -> Result<JoinHandle<()>, OpenError> {
         let (streams, player) = (&self.streams, lines.player());
-        let selection = Selection {
-            audio: Some(AudioCodec::Opus),
-            player,
-            waits: true,
-            decrypts,
-            ..Selection::permitted(&permit, None)?
-        };
+        let selection = for_lines(Selection::permitted(&permit, None)?, lines, decrypts);
         let room = streams
             .rooms
             .get(&selection.room)

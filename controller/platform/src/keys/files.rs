@@ -85,6 +85,21 @@ pub async fn follow(settings: &Settings, store: &dyn Store) {
     }
 }
 
+/// The error for a key that no file has, with the reason if this controller's file is not valid.
+pub(super) fn not_found(settings: &Settings, id: &str) -> Error {
+    match settings
+        .key_file
+        .as_deref()
+        .filter(|file| file.exists())
+        .map(read)
+    {
+        Some(Err(why)) => {
+            Error::NotFound(format!("cannot import auth.jwt_keys: {why}; key {id:?}"))
+        }
+        _ => super::not_found(id),
+    }
+}
+
 /// Imports the file at once, if it is valid. Returns the revision of its copy, or 0.
 pub(super) async fn import_now(settings: &Settings, store: &dyn Store) -> Result<Revision, Error> {
     match settings

@@ -387,7 +387,7 @@ impl SigningKeys {
                     }),
                     _,
                 )
-                | (None, None) => Err(not_found(id)),
+                | (None, None) => Err(files::not_found(&self.cx.settings, id)),
                 (Some(before), _) if before.tenant.as_ref() == Some(tenant) => Ok(()),
                 (Some(_), _) => Err(Error::Refused(format!(
                     "key {id} already belongs to another tenant"

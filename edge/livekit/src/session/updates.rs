@@ -51,6 +51,9 @@ impl Session {
         self.tell_room();
         self.attachments.publish(self.publications.streams());
         self.attachments.watch(self.subscriptions.streams());
+        for (stream, is_encrypted) in self.subscriptions.awaited_voices() {
+            self.attachments.prefetch_audio(stream, is_encrypted);
+        }
         self.negotiate().await;
         Ok(())
     }
