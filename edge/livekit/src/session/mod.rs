@@ -134,6 +134,10 @@ enum End {
     Leave(DisconnectReason, Next, &'static str),
 }
 
+impl End {
+    const LEFT: End = End::Gone(DisconnectReason::ClientInitiated, "disconnected");
+}
+
 impl From<Denied> for End {
     fn from(denied: Denied) -> End {
         let (reason, next) = match denied {
@@ -182,7 +186,11 @@ impl Session {
     pub(crate) async fn run(mut self, socket: Socket) {
         let _movable = self.service.streams.rooms.movable.token();
         self.socket = Some(socket);
-        let Err(end) = self.serve().await;
+        let Err(mut end) = self.serve().await;
+        if matches!(end, End::Leave(DisconnectReason::MediaFailure, ..)) && self.is_leaving().await
+        {
+            end = End::LEFT;
+        }
         let (End::Gone(reason, slug) | End::Leave(reason, _, slug)) = end;
         if self.track_events.is_some() {
             self.seat.set_reason(reason);

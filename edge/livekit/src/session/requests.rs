@@ -45,7 +45,29 @@ fn cost(request: Option<&Request>) -> Duration {
     }
 }
 
+/// How far the end of a client's peer connection may overtake its leave.
+const LEAVE_LAG: Duration = Duration::from_millis(500);
+
 impl Session {
+    /// Whether the client says within a moment that it leaves. Its other requests are dropped.
+    pub(super) async fn is_leaving(&mut self) -> bool {
+        let Some(socket) = &mut self.socket else {
+            return false;
+        };
+        let leave = async {
+            while let Some(bytes) = socket.receiver.recv().await {
+                if let Some(Request::Leave(_)) =
+                    SignalRequest::decode(bytes).unwrap_or_default().message
+                {
+                    return true;
+                }
+            }
+            false
+        };
+        let leave = self.service.streams.stop.run_until_cancelled(leave);
+        tokio::time::timeout(LEAVE_LAG, leave).await == Ok(Some(true))
+    }
+
     /// `None`: the socket has closed.
     #[expect(deprecated, reason = "older SDKs send it")]
     pub(super) async fn handle_request(&mut self, bytes: Option<Bytes>) -> Result<bool, End> {
@@ -82,7 +104,7 @@ impl Session {
         };
         match request {
             Request::Leave(_) => {
-                return Err(End::Gone(DisconnectReason::ClientInitiated, "disconnected"));
+                return Err(End::LEFT);
             }
             Request::Offer(offer) => self.answer(offer).await?,
             Request::Answer(answer) => self.accept(answer).await?,
