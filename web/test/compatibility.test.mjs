@@ -26,7 +26,10 @@ test("the sources use newer APIs only where they work without them", () => {
     "client/src/replay/segments.ts: HTMLMediaElement.disableRemotePlayback",
     "src/classroom/awake.ts: Navigator.wakeLock",
     "src/classroom/awake.ts: WakeLock.request",
-    "src/classroom/board.ts: PointerEvent.getCoalescedEvents",
+    "src/classroom/board/pen.ts: PointerEvent.getCoalescedEvents",
+    "src/classroom/layout.ts: Document.exitFullscreen", // the main area still fills the window
+    "src/classroom/layout.ts: Document.fullscreenElement",
+    "src/classroom/layout.ts: Element.requestFullscreen",
     "src/classroom/studio.ts: MediaDevices.getDisplayMedia", // its button is hidden
   ]);
 });
@@ -54,6 +57,7 @@ test("the styles use newer features only as refinements", () => {
     // A browser drops the whole rule for these, so they must not share one with a selector that it needs.
     "::backdrop", ":focus-visible", ":has", ":modal",
     "accent-color", "aspect-ratio", "aspect-ratio:auto", "container-type", "container-type:inline-size", "cqw", "dvh", "overflow-wrap:anywhere",
+    "resize", "resize:none", "scrollbar-color", "scrollbar-width", "scrollbar-width:none", "scrollbar-width:thin", "user-select",
   ]);
 });
 

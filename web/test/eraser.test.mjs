@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { erases } = await load("classroom/eraser.ts");
+const eraser = await load("classroom/board/eraser.ts");
+const erases = (stroke, from, to) => eraser.erases(stroke, from, to, 120);
 const [line, dot] = [[0, 1_000, 5_000, 1_000], [300, 300]].map((points) => ({ points, color: "#000", width: 40 }));
 
 test("the eraser touches a stroke between its points, and within its radius only", () => {

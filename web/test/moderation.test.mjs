@@ -8,7 +8,7 @@ const { Moderation } = await load("classroom/moderation.ts");
 function start(answer = async () => ({ unreached: [] })) {
   const [sent, shown] = [[], []];
   const lesson = { state: new Map(), me: "li", roster: new Map(), nameOf: (member) => member };
-  const moderation = new Moderation(lesson, (text) => shown.push(text));
+  const moderation = new Moderation(lesson, () => (text) => shown.push(text));
   const permit = (member, { audio, video }) => answer(sent.push(`${member} ${audio} ${video}`));
   moderation.admin = { permit, remove: answer, end: answer };
   const write = (key, body) => (body ? lesson.state.set(key, { revision: 1, body }) : lesson.state.delete(key));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { canTeach, isRoomAdmin, titleIn } = await load("classroom/role.ts");
+const { canDraw, canTeach, isRoomAdmin, titleIn } = await load("classroom/role.ts");
 const token = (claims) => `x.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.y`;
 
 test("a token that may call others on stage is a teacher's", () => {
@@ -18,6 +18,14 @@ test("a room's administrator teaches, unless her grants leave out the stage", ()
   const video = { roomAdmin: true };
   assert.deepEqual([token({ video }), token({ video, messages: { publish: [] } })].map(canTeach), [true, false]);
   assert.deepEqual([token({ video }), token({ video: { roomAdmin: "true" } }), token(null), ""].map(isRoomAdmin), [true, false, false, false]);
+});
+
+test("a role stands for its grants, and explicit ones change them", () => {
+  const rights = (video, messages) => [canTeach, isRoomAdmin, canDraw].map((may) => may(token({ video, messages })));
+  for (const role of ["teacher", "assistant"]) assert.deepEqual(rights({ role }), [true, true, true]);
+  assert.deepEqual(rights({ role: "student" }), [false, false, false]);
+  assert.deepEqual(rights({ role: "student" }, { publish: [{ topic: "board" }] }), [false, false, true]);
+  assert.deepEqual(rights({ role: "teacher", roomAdmin: false }), [true, false, true]);
 });
 
 test("other tokens do not say", () => {

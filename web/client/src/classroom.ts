@@ -1,13 +1,16 @@
 // The reference schema of a classroom (docs/developer/classroom.md): topics, keys and bodies of its messages,
 // and how to read them from the state. Pure; the backbone knows nothing of it.
 
+import { unpackStroke } from "./ink.js";
 import type { Entry, Message } from "./wire.js";
+
+export { packStroke, unpackStroke } from "./ink.js";
 
 type State = ReadonlyMap<string, Entry>;
 type Typed<T> = Message & { body: T | null };
 
-/** The page shown. If `deck` is the ID of a deck of slides, that page of it is behind the strokes. `board/page` */
-export interface Page { page: number; pages?: number; deck?: string; title?: string }
+/** The page shown. If `deck` is the ID of a deck of slides, that page of it is behind the strokes. `hidden`: the board is put away. `board/page` */
+export interface Page { page: number; pages?: number; deck?: string; title?: string; hidden?: boolean }
 /** A finished stroke; x and y of its points alternate, in 0..10,000 of the board's width. `board/stroke/SHEET/ID` */
 export interface Stroke {
   points: number[];
@@ -15,7 +18,16 @@ export interface Stroke {
   width: number;
   /** A line of text instead: the middle of its left edge is at the first point, and `width` is the font's size. */
   text?: string;
+  /** The length of the text as its author saw it. */
+  length?: number;
 }
+/** Lines from `packStroke`, which are drawn as if their revision were `order`. `board/ink/SHEET/ID` */
+export interface Bundle { order: number; strokes: string[] }
+/** A stroke, its key and that key's last writer; `index`: its place in a bundle. */
+export interface Mark { key: string; index?: number; from: string; stroke: Stroke }
+export interface Rect { x: number; y: number; width: number; height: number }
+/** The part of a sheet that the teacher has zoomed to. `board/view` */
+export interface View extends Rect { sheet: string }
 /** What was said from `start` to `end` (Unix ms). Final as state, interim as an ephemeral message. `caption/LANGUAGE` */
 export interface Caption { text: string; speaker?: string; start?: number; end?: number }
 /** A raised hand; the entry's `at` is when it was raised. `hand/MEMBER` */
@@ -77,6 +89,14 @@ export const mute = (body: Mute | null) => state("room", "room/mute", body);
 export const turnTo = (body: Page) => state("board", "board/page", body);
 /** `page`: the number of a blank page, or a `sheetOf`. */
 export const stroke = (page: number | string, id: string, body: Stroke | null) => state("board", `board/stroke/${page}/${id}`, body);
+export const bundle = (sheet: string, id: string, body: Bundle | null) => state("board", `board/ink/${sheet}/${id}`, body);
+/** Announces that all strokes of a sheet up to a revision are being erased, which takes a message for each key. */
+export const clearing = (sheet: string, revision: number): Message => ({ topic: "board", class: "ephemeral", key: "board/clear", body: { sheet, revision } });
+/** A null body shows the whole page. */
+export const showView = (body: View | null) => state("board", "board/view", body);
+/** Lets a member draw, or takes the pen back. */
+export const givePen = (member: string, isGiven: boolean) => state("room", `room/pen/${member}`, isGiven ? {} : null);
+export const hasPen = (from: State, member: string) => from.has(`room/pen/${member}`);
 /** A stroke in progress, delivered only to connected members. */
 export const drawing = (member: string, body: Stroke & { page: number; deck?: string }): Typed<Stroke & { page: number }> => (
   { topic: "board", class: "ephemeral", key: `board/pen/${member}`, body });
@@ -158,10 +178,46 @@ export const isStroke = (body: any): body is Stroke => (
   typeof body === "object" && body !== null && typeof body.color === "string" && isNumber(body.width) && Array.isArray(body.points)
   && body.points.length % 2 === 0 && body.points.length <= 2 * MAX_POINTS && body.points.every(isNumber));
 
-/** The strokes of a page, oldest first. */
+/** The strokes of a page that have a key of their own, oldest first. `marksOf` also has those in bundles. */
 export function strokesOf(from: State, page: number | string): { id: string; stroke: Stroke }[] {
   return under(from, `board/stroke/${page}/`).filter(({ entry }) => isStroke(entry.body)).map(({ rest, entry }) => ({ id: rest, stroke: entry.body as Stroke }));
 }
+
+/** The strokes of each entry that has been read. */
+const unpacked = new WeakMap<Entry, Mark[]>();
+
+/** All strokes of a sheet, in the order in which they are painted. */
+export function marksOf(from: State, sheet: number | string): Mark[] {
+  const found: { order: number; entry: Entry; marks: Mark[] }[] = [];
+  for (const [key, entry] of from) {
+    const isSingle = key.startsWith(`board/stroke/${sheet}/`);
+    const strokes: unknown = isSingle ? [entry.body] : key.startsWith(`board/ink/${sheet}/`) && (entry.body as Partial<Bundle> | null)?.strokes;
+    if (!Array.isArray(strokes)) continue;
+    const marks = unpacked.get(entry) ?? strokes.flatMap((body: unknown, index) => {
+      const stroke = isSingle ? body : unpackStroke(body);
+      return isStroke(stroke) ? { key, from: entry.from, stroke, ...(!isSingle && { index }) } : [];
+    });
+    unpacked.set(entry, marks);
+    found.push({ order: isSingle ? entry.revision : orderOf(entry), entry, marks });
+  }
+  return found.sort((a, b) => a.order - b.order || a.entry.revision - b.entry.revision).flatMap(({ marks }) => marks);
+}
+
+/** The messages that erase these strokes. One for a bundle fails with `conflict` if that has changed meanwhile. */
+export function eraseMarks(from: State, marks: readonly Mark[]): Message[] {
+  const erased = new Map<string, Set<number | undefined>>();
+  for (const { key, index } of marks) erased.set(key, (erased.get(key) ?? new Set<number | undefined>()).add(index));
+  return Array.from(erased, ([key, places]) => {
+    const entry = from.get(key);
+    if (!entry || places.has(undefined)) return state("board", key, null);
+    const strokes = (entry.body as Bundle).strokes.filter((_, index) => !places.has(index));
+    return { ...state("board", key, strokes.length > 0 ? { order: orderOf(entry), strokes } : null), if: entry.revision };
+  });
+}
+
+/** Null: the whole page is shown. */
+export const viewOf = (from: State, sheet: string) => read<View>(from, "board/view", (view) => (
+  view.sheet === sheet && [view.x, view.y, view.width, view.height].every(isNumber) && Math.min(view.width, view.height) >= 100));
 
 /** The name in a member's token, once it has `introduce`d itself; or one that the backend has set. */
 export function nameOf(from: State, member: string): string | null {

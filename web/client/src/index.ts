@@ -47,6 +47,8 @@ export interface Options {
   history?: boolean;
   /** Receives all events, in order. */
   onEvent?: (event: RoomEvent) => void;
+  /** Receives what has arrived of a large state on joining, until the `state` event. The board's current page comes before the others. */
+  onPartialState?: (state: ReadonlyMap<string, Entry>) => void;
   /** A WebSocket implementation, such as the `ws` package, for runtimes without a global one (Node 20). */
   WebSocket?: SocketClass;
 }
@@ -161,6 +163,8 @@ export class Client {
     }
     this.isRunning = false;
     this.alarm.set(this.core.due());
+    const { partial } = this.core.reader;
+    if (partial && input.on === "text") this.options.onPartialState?.(partial);
   }
 
   private async open(link: number, url: string): Promise<void> {

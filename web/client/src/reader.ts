@@ -46,6 +46,9 @@ export class Reader {
   /** Whether the state is complete. */
   get isWhole(): boolean { return this.log !== null && this.loading === null && this.gap === null; }
 
+  /** What has arrived of the first state, until that is complete. */
+  get partial(): ReadonlyMap<string, Entry> | null { return this.log === null ? this.loading : null; }
+
   /** Messages are from a new connection from now on. */
   begin(welcome: Received<"welcome">): ReaderEvent[] {
     this.gap = this.loading = null;

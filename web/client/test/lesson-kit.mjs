@@ -37,7 +37,7 @@ export const fromBase64 = (text) => `Uint8Array.from(atob("${text}"), (byte) => 
 
 /** Drags the mouse over the board with a tool. Points are in hundredths of its width. */
 export async function drag(page, tool, ...points) {
-  await click(page, `#tool-${tool}`);
+  await click(page, `#tools [value=${tool}]`);
   const { left, top, width } = await run(page, `$("#board").getBoundingClientRect().toJSON()`);
   const mouse = (type, [x, y]) => page.call("Input.dispatchMouseEvent", { type, x: left + x * width / 100, y: top + y * width / 100, button: "left", buttons: 1, clickCount: 1 });
   await mouse("mousePressed", points[0]);

@@ -6,6 +6,7 @@ import { byId, h, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { userToken } from "./api";
 import type { LessonContext } from "./context";
+import { expand } from "./layout";
 import { canCaption } from "./role";
 import { t } from "./text";
 
@@ -32,6 +33,7 @@ export class Captions {
   private chosen: string | null = null;
   /** When the first letter of the typed caption was typed. */
   private start = 0;
+  private composed = "";
   private sending: ReturnType<typeof setTimeout> | undefined;
 
   constructor(private readonly lesson: LessonContext) {
@@ -43,10 +45,17 @@ export class Captions {
       this.draw();
     });
     this.typedLanguage.value = navigator.language.split("-")[0] ?? "en";
-    this.typed.addEventListener("input", () => {
-      this.start ||= Date.now();
-      this.sending ??= setTimeout(() => this.send(false), INTERIM_INTERVAL_MS);
-    });
+    // What an input method is composing, such as pinyin, is not text yet.
+    let isComposing = false;
+    for (const type of ["compositionstart", "compositionend", "input"]) {
+      this.typed.addEventListener(type, () => {
+        this.start ||= Date.now();
+        if (type !== "input") isComposing = type === "compositionstart";
+        if (isComposing) return;
+        this.composed = this.typed.value;
+        this.sending ??= setTimeout(() => this.send(false), INTERIM_INTERVAL_MS);
+      });
+    }
     byId("caption-form").addEventListener("submit", (event) => {
       event.preventDefault();
       void this.send(true);
@@ -74,18 +83,19 @@ export class Captions {
     setControl(this.select, { hidden: languages.length === 0 });
     update(this.select, [OFF, ...languages].map((value) => h("option", { value }, t("captionsIn", value === OFF ? t("captionsOff") : nameOf(value)))));
     if (this.select.value !== shown) this.select.value = shown;
-    this.box.hidden = shown === OFF;
     if (shown !== OFF) this.box.lang = shown;
     const lines = this.lines.get(shown)?.filter(({ at }) => now - at < SHOWN_MS) ?? [];
+    this.box.hidden = lines.length === 0;
     update(this.box, lines.map(({ speaker, text, isFinal }) => (
       h("p", { dir: "auto", class: !isFinal && "interim" }, typeof speaker === "string" && speaker !== "" && h("b", {}, `${speaker}: `), text.slice(0, MAX_TEXT)))));
-    byId("captioner").hidden = replay !== null || !(userToken === null ? isTeacher : canCaption(userToken));
+    byId("type-captions").hidden = replay !== null || !(userToken === null ? isTeacher : canCaption(userToken));
+    if (byId("type-captions").hidden) expand("type-captions", false);
   }
 
   private async send(isFinal: boolean): Promise<void> {
     clearTimeout(this.sending);
     this.sending = undefined;
-    const [text, language] = [this.typed.value.trim(), this.typedLanguage.value.trim()];
+    const [text, language] = [(isFinal ? this.typed.value : this.composed).trim(), this.typedLanguage.value.trim()];
     const body = { text, start: this.start, end: Date.now() };
     if (!schema.isLanguage(language) || (isFinal && text === "")) return;
     if (!isFinal) {

@@ -2,9 +2,10 @@
 
 import type * as schema from "../../client/src/classroom";
 import type { Ev, HistoryEntry } from "../../client/src/index";
-import { element, h, update } from "../shared/dom";
+import { element, h } from "../shared/dom";
 import type { LessonContext } from "./context";
 import { withLinks } from "./links";
+import { t } from "./text";
 
 const MAX_LINES = 200;
 
@@ -13,16 +14,24 @@ export class ChatLog {
   isFollowing = true;
   /** Messages that came while another tab was open. */
   unread = 0;
+  /** This member's messages that the room has not returned yet. They stay at the end. */
+  readonly unsent = new Map<HTMLElement, string>();
   private lines: { message: HistoryEntry; item: HTMLElement }[] = [];
   private storageKey: string | null = null;
 
   constructor(readonly list: HTMLElement, private readonly lesson: Pick<LessonContext, "group" | "nameOf" | "names" | "announce">) {
     list.addEventListener("scroll", () => { this.isFollowing = list.scrollHeight - list.scrollTop - list.clientHeight < 40; });
+    addEventListener("pagehide", () => this.store());
+    // A phone may discard a hidden page without any further event.
+    document.addEventListener("visibilitychange", () => this.store());
+    new ResizeObserver(() => this.follow()).observe(list);
   }
 
   /** Empties the list. With a key, it starts with what this tab showed under that key before a reload. */
   open(storageKey: string | null): void {
+    this.store();
     this.lines = [];
+    this.unsent.clear();
     this.list.replaceChildren();
     this.storageKey = storageKey;
     this.unread = 0;
@@ -48,12 +57,27 @@ export class ChatLog {
     const message = { seq, from, at, topic, body };
     const item = this.itemOf(message);
     this.lines.push({ message, item });
-    this.list.append(item);
+    const [own] = [...this.unsent].find(([, text]) => this.lesson.names.includes(from) && text === textOf(message)) ?? [];
+    if (own) this.settle(own);
+    this.list.append(item, ...this.unsent.keys());
     if (!item.hidden) this.unread += 1;
     // The list itself announces it only while it is shown.
-    const isUnseen = !item.hidden && !this.list.hidden && this.list.offsetParent === null;
+    const isUnseen = !item.hidden && !this.list.hidden && this.list.closest("[hidden], .full") !== null;
     if (isUnseen && !this.lesson.names.includes(from)) this.lesson.announce(`${this.senderOf(message)}: ${textOf(message)}`);
     this.keep();
+  }
+
+  /** Shows a message of this member at once. Returns a function that removes it. */
+  sending(text: string, sender: string): () => void {
+    const item = this.list.appendChild(h("li", { class: "unsent", "aria-hidden": "true" }, element("time", t("sending")), element("b", sender), h("bdi", {}, text)));
+    this.unsent.set(item, text);
+    this.follow();
+    return () => this.settle(item);
+  }
+
+  private settle(item: HTMLElement): void {
+    item.remove();
+    this.unsent.delete(item);
   }
 
   note(text: string): void {
@@ -70,7 +94,8 @@ export class ChatLog {
       item.hidden = !this.isForMe(message);
       // A name may arrive after the message.
       const sender = item.querySelector("b");
-      if (sender) update(sender, [this.senderOf(message)]);
+      const name = this.senderOf(message);
+      if (sender && sender.textContent !== name) sender.textContent = name;
     }
     this.follow();
   }
@@ -87,14 +112,17 @@ export class ChatLog {
     const { group } = (message.body ?? {}) as Partial<schema.Chat>;
     const [parts, sent] = [withLinks(textOf(message)), new Date(message.at)];
     return h("li", { hidden: !this.isForMe(message), class: group !== undefined && "group" },
-      h("time", { datetime: sent.toJSON() }, sent.toLocaleTimeString(document.documentElement.lang, { timeStyle: "short" })), element("b", this.senderOf(message)),
-      ...parts.map(({ text, href }) => (href ? h("a", { href, target: "_blank", rel: "noopener noreferrer" }, text) : text)));
+      h("time", { datetime: sent.toJSON() }, timeOf(sent)), element("b", this.senderOf(message)),
+      h("bdi", {}, ...parts.map(({ text, href }) => (href ? h("a", { href, target: "_blank", rel: "noopener noreferrer" }, text) : text))));
   }
 
-  /** Drops the oldest lines, and stores the others. */
+  /** Drops the oldest lines. */
   private keep(): void {
     while (this.list.childElementCount > MAX_LINES) this.list.firstElementChild?.remove();
     this.lines = this.lines.filter(({ item }) => item.isConnected);
+  }
+
+  private store(): void {
     try { if (this.storageKey) sessionStorage.setItem(this.storageKey, JSON.stringify(this.lines.map(({ message }) => message))); } catch { /* forbidden or full */ }
   }
 
@@ -104,4 +132,13 @@ export class ChatLog {
 function textOf({ body }: HistoryEntry): string {
   const text = (body as Partial<schema.Chat> | null)?.text;
   return typeof text === "string" ? text : JSON.stringify(body ?? null);
+}
+
+/** By language. Making one takes far longer than using it. */
+const timeFormats: Record<string, Intl.DateTimeFormat> = {};
+
+function timeOf(date: Date): string {
+  const { lang } = document.documentElement;
+  timeFormats[lang] ??= new Intl.DateTimeFormat(lang, { timeStyle: "short" });
+  return timeFormats[lang].format(date);
 }

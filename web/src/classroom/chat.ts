@@ -1,11 +1,15 @@
 // The chat tab. It starts with the room's history and with what this tab showed before a reload.
 
 import * as schema from "../../client/src/classroom";
+import { after } from "../../client/src/timers";
 import { byId } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { ChatLog } from "./chat-log";
 import { badge, type LessonContext, shortName } from "./context";
+import { acrossReload } from "./reload";
 import { t } from "./text";
+
+const ECHO_MS = 10_000;
 
 export class Chat {
   readonly live: ChatLog;
@@ -18,6 +22,7 @@ export class Chat {
   constructor(private readonly lesson: LessonContext) {
     this.live = new ChatLog(byId("messages"), lesson);
     this.recorded = new ChatLog(byId("recorded-messages"), lesson);
+    this.text.value = acrossReload("draft", () => [...this.live.unsent.values(), this.text.value].join(" ").trim()) ?? "";
     byId("compose").addEventListener("submit", (event) => {
       event.preventDefault();
       void this.send();
@@ -41,7 +46,7 @@ export class Chat {
     const disabled = (!isOpen || isMuted) && !isTeacher;
     setControl(this.text, { disabled });
     this.text.placeholder = isMuted ? t("chatMutedYou") : disabled ? t("chatClosed") : group ? t("writeGroup", group.title) : t("write");
-    this.rule.textContent = isOpen ? t("closeChat") : t("openChat");
+    this.rule.ariaLabel = this.rule.title = isOpen ? t("closeChat") : t("openChat");
     this.rule.classList.toggle("on", !isOpen);
     shown.draw();
   }
@@ -54,7 +59,14 @@ export class Chat {
     const { me, name, group } = this.lesson;
     // In an open room the name changes with each connection, so the typed or the first one is sent along.
     const sender = name || (shortName(me) === me ? undefined : shortName(me));
-    // A message that was refused returns to the input, unless another one was started.
-    if (!await this.lesson.publish(schema.say(text, sender, group?.room))) this.text.value ||= text;
+    const remove = this.live.sending(text, this.lesson.nameOf(me, sender));
+    if (await this.lesson.publish(schema.say(text, sender, group?.room))) {
+      // Its event replaces it, unless that is lost in a gap.
+      after(ECHO_MS, remove);
+      return;
+    }
+    remove();
+    if (this.text.value === "") this.text.value = text;
+    else this.live.note(t("notSent", text));
   }
 }

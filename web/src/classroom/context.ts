@@ -1,4 +1,4 @@
-// What the tabs of a lesson share.
+// What the parts of a lesson share.
 
 import type { DeviceState, Status, Vote } from "../../client/src/classroom";
 import { type Client, isEarly, isFinal, isFull, type Message, type Presence, type Replay } from "../../client/src/index";
@@ -7,15 +7,27 @@ import type { Group } from "./breakout";
 import type { AppUsers } from "./app-users";
 import type { Moderation } from "./moderation";
 import { GUEST } from "./roster";
+import type { ShownState } from "./shown-state";
 import { t } from "./text";
 
-/** What the tabs need of the lesson. */
+export interface PublishOptions {
+  /** A change of the state is shown at once, but sent only after this. */
+  ready?: Promise<unknown> | undefined;
+  /** Gets the code of an error, and returns whether it deals with it. */
+  recover?(code: string): boolean;
+}
+
+/** What the parts need of the lesson. */
 export interface LessonContext {
   /** The recording that is shown instead of the live room. Then `state`, `present`, `roster` and `streams` are the recorded ones. */
   readonly replay: Replay | null;
   /** The moment that is shown, in Unix ms. */
   readonly now: number;
+  /** The state with this member's unconfirmed changes; and that without the strokes. */
+  readonly shown: ShownState;
   readonly state: Client["state"];
+  /** As the live room has confirmed it. */
+  readonly liveState: Client["state"];
   /** The message log that `state` is from; "" before the first state, and once the connection is closed for good. */
   readonly log: string;
   /** The name of this page's member: that of its first connection. */
@@ -29,6 +41,9 @@ export interface LessonContext {
   readonly isSlow: boolean;
   /** False during a replay, which is read-only. */
   readonly isTeacher: boolean;
+  /** A teacher who is no assistant: she records and ends the class, and others follow her view of the board. */
+  readonly isPresenter: boolean;
+  readonly mayDraw: boolean;
   readonly moderation: Moderation;
   /** The code of the error with which the room refuses this member: for good, or while it is full. */
   readonly refusal: string | null;
@@ -45,15 +60,15 @@ export interface LessonContext {
   readonly streams: ReadonlyMap<string, string>;
   /** A member's name as it is shown. What it has `claimed` counts only in a room without tokens. */
   nameOf(member: string, claimed?: unknown): string;
-  /** Publishes a message. An error is shown in the chat. Returns whether it was published. */
-  publish(message: Message): Promise<boolean>;
+  /** Publishes a message. An error is shown where the user acted. Returns whether it was published. */
+  publish(message: Message, options?: PublishOptions): Promise<boolean>;
   /** Changes fields of this member's status. */
   report(status: Status): void;
   vote(vote: Vote): void;
   /** Enters a breakout room; null: the main room. */
   enter(group: string | null): void;
-  /** Shows a tab to a student who is not typing, and whose focus is not in another one. Returns whether it did. */
-  bringForward(tab: "board" | "poll"): boolean;
+  /** Shows the poll to a student who is not typing, and whose focus is not in another tab. Returns whether it did. */
+  showPoll(): boolean;
   /** Says something to readers of the screen. */
   announce(text: string): void;
 }

@@ -6,7 +6,7 @@ import { byId } from "../shared/dom";
 import { deviceProblems } from "./context";
 import { dialogById } from "./dialog";
 import { Meter } from "./meter";
-import { t } from "./text";
+import { type Key, t } from "./text";
 
 export type Device = "camera" | "microphone";
 /** Why a device that is wanted cannot be used. */
@@ -62,12 +62,12 @@ export class DeviceDialog {
   }
 
   /** What the user chose; null: nothing. `sent` is what the page sends already. Only the user's own action `takesFocus`. */
-  async open(title: string, sent: Opened | null, takesFocus = true): Promise<Opened | null> {
+  async open(title: Key, sent: Opened | null, takesFocus = true): Promise<Opened | null> {
     if (this.answer) {
       if (takesFocus) this.dialog.focus();
       return null;
     }
-    byId("studio-title").textContent = title;
+    Object.assign(byId("studio-title"), { textContent: t(title) }).dataset.text = title;
     this.go.textContent = t(sent ? "use" : "start");
     this.sent = sent?.media ?? null;
     if (sent) this.wantsCamera = tracksOf(sent.media, "camera").length > 0 || sent.problems.camera !== undefined;

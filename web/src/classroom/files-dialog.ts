@@ -3,6 +3,7 @@
 import type { LongspanError } from "../../client/src/index";
 import { byId, h } from "../shared/dom";
 import { dialogById } from "./dialog";
+import { failureText } from "./failure";
 import { t } from "./text";
 
 export interface FileLink { text: string; detail: string; href: string; isDownload?: boolean }
@@ -16,7 +17,7 @@ export const listOf = (links: FileLink[]) => h("ul", { class: "people" }, ...lin
 export function replayProblem({ code, message }: LongspanError): string {
   if (code === "unknown_recording") return t("replay.unknown");
   if (code === "unsupported") return t("failed.unsupported");
-  return code === "forbidden" || code.startsWith("token_") ? t("replay.denied") : t("replay.failed", message);
+  return code === "forbidden" || code.startsWith("token_") ? t("replay.denied") : t("replay.failed", failureText({ code, message }));
 }
 
 /** Opens the dialog at once, and fills it when the links have arrived. */

@@ -42,15 +42,13 @@ export class Groups {
     const rooms = Array.from({ length: count }, (_, i) => ({ room: `${room}-${i + 1}`, title: t("group", i + 1) }));
     const members = [...roster.keys()].filter((member) => !names.includes(member) && !this.lesson.appUsers.lacksPage(member));
     // Seats first: without one, a member may enter any group.
-    await Promise.all(members.map((member, i) => this.lesson.publish(schema.seat(member, { room: `${room}-${i % count + 1}` }))));
-    await this.lesson.moderation.openGroups(members);
-    await this.lesson.publish(schema.divide({ rooms, inside: true }));
+    const seated = members.map((member, i) => this.lesson.publish(schema.seat(member, { room: `${room}-${i % count + 1}` })));
+    await this.lesson.publish(schema.divide({ rooms, inside: true }), { ready: Promise.all([...seated, this.lesson.moderation.openGroups(members)]) });
   }
 
   private async callBack(): Promise<void> {
     const seats = schema.seatsOf(this.lesson.state);
-    if (!await this.lesson.publish(schema.divide(null))) return;
-    await Promise.all(seats.map(({ member }) => this.lesson.publish(schema.seat(member, null))));
+    await Promise.all([schema.divide(null), ...seats.map(({ member }) => schema.seat(member, null))].map((message) => this.lesson.publish(message)));
   }
 
   draw(): void {

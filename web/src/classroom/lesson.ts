@@ -1,5 +1,5 @@
 // The lesson: the room's messages by the reference schema (docs/developer/classroom.md), sent and received
-// with web/client. Each tab draws from the room's state and keeps none of its own.
+// with web/client. Each part draws from the room's state and keeps none of its own.
 //
 // A hidden page gets no animation frames, so only `draw` waits for one. Every other effect of a message is in `update`.
 
@@ -8,28 +8,37 @@ import { type Client, connect, type Ev, isEarly, isFinal, isFull, type LongspanE
 import { byId, element, update } from "../shared/dom";
 import { holdsFocus } from "../shared/focus";
 import { Tabs } from "../shared/tabs";
+import { alertHere } from "./alert";
 import { userToken } from "./api";
 import { AppMutes } from "./app-mutes";
 import { AppUsers, candidates } from "./app-users";
-import { Board } from "./board";
+import { Board } from "./board/board";
 import { type Group, groupsFor } from "./breakout";
 import { Captions } from "./captions";
 import { Chat } from "./chat";
-import { type LessonContext, refusalText, shortName } from "./context";
+import { type LessonContext, type PublishOptions, refusalText, shortName } from "./context";
 import { dialogById } from "./dialog";
+import { failureText, linkProblem } from "./failure";
 import { Groups } from "./groups";
+import { setFullScreen } from "./layout";
 import { Moderation } from "./moderation";
 import { OwnStatus } from "./own-status";
 import { People } from "./people";
 import { PollTab } from "./poll";
-import { canTeach, identityIn, isRoomAdmin, nameIn } from "./role";
+import { acrossReload } from "./reload";
+import { canDraw, canTeach, identityIn, isRoomAdmin, nameIn, roleIn } from "./role";
 import { rosterOf } from "./roster";
+import { sheetIn, ShownState } from "./shown-state";
 import { t } from "./text";
+import { Writer } from "./writer";
 
 const NOBODY: Presence = { count: 0, members: [], isWhole: true, joins: 0, leaves: 0 };
 
 /** Announcements that a screen reader may still be reading. */
 const ANNOUNCED = 4;
+
+const role = roleIn(userToken ?? "");
+const hasOwnPen = canDraw(userToken ?? "");
 
 export class Lesson implements LessonContext {
   me = "";
@@ -51,7 +60,14 @@ export class Lesson implements LessonContext {
   failure: string | null = null;
   readonly appUsers = new AppUsers(() => this.update());
   private readonly appMutes = new AppMutes(this);
-  readonly moderation = new Moderation(this, (text) => this.alert(text));
+  readonly moderation = new Moderation(this, alertHere);
+  /** Why the edges have rejected the link. */
+  rejection: LongspanError | null = null;
+  private live = new ShownState();
+  private readonly recorded = new ShownState();
+  private writer: Writer | null = null;
+  /** Strokes that a reload has interrupted. */
+  private readonly unsent: Message[] = acrossReload("strokes", () => [...this.unsent, ...this.writer?.unconfirmed.filter(({ key }) => sheetIn(key)) ?? []]) ?? [];
   private client: Client | null = null;
   private livePresent = NOBODY;
   private own: OwnStatus | null = null;
@@ -61,15 +77,11 @@ export class Lesson implements LessonContext {
   private readonly typedName = byId<HTMLInputElement>("name");
   private readonly rule = byId("rule");
   private readonly chat = new Chat(this);
-  private readonly board = new Board(this);
+  readonly board = new Board(this);
   private readonly poll = new PollTab(this);
   private readonly captions = new Captions(this);
   private readonly panels = [this.chat, new People(this), new Groups(this), this.board, this.poll, this.captions];
-  private readonly tabs = new Tabs(byId("tabs"), () => {
-    // The board needs room to write.
-    byId("main").classList.toggle("writing", !byId("panel-board").hidden);
-    this.draw();
-  });
+  private readonly tabs = new Tabs(byId("tabs"), () => this.draw());
   /** The log into which this member's name was written. */
   private introduced = "";
   private canUpdate = true;
@@ -77,22 +89,23 @@ export class Lesson implements LessonContext {
 
   /** `changed` is called after each change of the room's state. */
   constructor(private readonly changed: () => void) {
-    const asked = new URLSearchParams(location.search).get("as");
+    const asked = role === "student" ? null : new URLSearchParams(location.search).get("as");
     const mayTeach = userToken === null ? null : canTeach(userToken);
     this.role.value = asked === "teacher" || (asked === null && mayTeach) ? "teacher" : "student";
     for (const it of [this.role, this.typedName]) it.addEventListener("change", () => this.update());
-    byId("dismiss").addEventListener("click", () => { byId("alert").hidden = true; });
     // A token says who it is.
-    byId("who").hidden = userToken !== null && mayTeach !== null;
-    byId("name-field").hidden = userToken !== null;
+    byId("who").hidden = userToken !== null;
     this.update();
   }
 
-  get state(): Client["state"] { return this.replay?.state ?? this.liveState; }
+  get shown(): ShownState { return this.replay ? this.recorded : this.live; }
+  get state(): Client["state"] { return this.shown.general; }
   get liveState(): Client["state"] { return this.client?.state ?? new Map(); }
   get hasMessages(): boolean { return this.client?.isAvailable ?? true; }
   get now(): number { return this.replay?.time ?? Date.now(); }
   get isTeacher(): boolean { return this.role.value === "teacher" && !this.replay; }
+  get isPresenter(): boolean { return this.isTeacher && role !== "assistant"; }
+  get mayDraw(): boolean { return this.isTeacher || (!this.replay && (hasOwnPen || schema.hasPen(this.state, this.me))); }
   get name(): string { return this.typedName.value.trim(); }
 
   nameOf(member: string, claimed?: unknown): string {
@@ -111,20 +124,29 @@ export class Lesson implements LessonContext {
       return;
     }
     const before = this.client;
-    const client = connect({ urls: edges, room, history: true, ...(userToken && { token: userToken }), onEvent: (event) => {
+    const live = new ShownState();
+    const onPartialState = (state: Client["state"]) => {
+      const known = live.general.size;
+      live.loadMore(state);
+      if (live.general.size === known) this.board.redraw();
+      else this.update();
+    };
+    const client = connect({ urls: edges, room, history: true, onPartialState, ...(userToken && { token: userToken }), onEvent: (event) => {
       if (client !== this.client) return;
       switch (event.type) {
         case "ev": return this.receive(event, null);
         case "history": return this.chat.live.restore(event.messages);
-        case "gap": return this.chat.live.note(t("gap", event.from, event.to));
-        // A room that is new takes a moment; the client waits for it.
-        case "error": return event.error.code === "unavailable" || isFinal(event.error.code) || isEarly(event.error.code) ? undefined : this.chat.live.note(event.error.message);
+        case "gap": return this.chat.live.note(t("gap"));
+        // The client recovers from it, or closes.
+        case "error": return;
         case "availability": if (!event.isAvailable) this.admitted(); break;
         case "presence": this.livePresent = event.presence; break;
         case "state":
           this.log = event.log;
           this.own?.loaded();
-          if (!this.replay) this.board.arrive();
+          live.load(client.state);
+          this.writer?.confirm(event.log);
+          for (const message of this.unsent.splice(0)) void this.publish(message, { recover: (code) => code === "conflict" });
           break;
         case "status": {
           const code = event.error?.code;
@@ -136,7 +158,8 @@ export class Lesson implements LessonContext {
       }
       this.update();
     } });
-    Object.assign(this, { client, room, me: "", names: [], log: "", livePresent: NOBODY, own: null, refusal: null });
+    Object.assign(this, { client, room, me: "", names: [], log: "", livePresent: NOBODY, own: null, refusal: null, rejection: null, live });
+    this.writer = new Writer(client, live, (key) => this.keyChanged(key));
     this.moderation.admin = userToken && isRoomAdmin(userToken) ? new RoomAdmin({ urls: edges, room, token: userToken }) : null;
     before?.close();
     this.chat.open(room);
@@ -146,6 +169,7 @@ export class Lesson implements LessonContext {
   /** Shows a recording instead of the live room, in which the member stays; null: the live room again. */
   showReplay(replay: Replay | null): void {
     this.replay = replay;
+    this.recorded.load(replay?.state ?? new Map());
     this.chat.recorded.open(null);
     this.board.reset();
     this.captions.reset();
@@ -158,22 +182,20 @@ export class Lesson implements LessonContext {
     if (event.type === "ev") this.receive(event, this.replay);
     if (event.type === "state") {
       if (event.isSeek) this.showReplay(this.replay);
+      else if (this.replay) this.recorded.load(this.replay.state);
       this.chat.recorded.restore(event.history);
-      this.board.arrive();
     }
     if (event.type === "state" || event.type === "streams") this.update();
   }
 
-  async publish(message: Message): Promise<boolean> {
-    if (this.replay) return false;
+  async publish(message: Message, { ready, recover }: PublishOptions = {}): Promise<boolean> {
+    const [{ client, writer }, alert] = [this, alertHere()];
+    if (this.replay || !client || !writer) return false;
     if (message.topic !== "vote") this.introduce();
-    try {
-      await this.client?.publish(message);
-      return this.client !== null;
-    } catch (error) {
-      if (message.class !== "ephemeral") this.chat.live.note(t("notDone", (error as LongspanError).message));
-      return false;
-    }
+    const error = await (message.class === "state" ? writer.write(message, this.me, Date.now(), ready) : client.publish(message).then(() => null, (error: LongspanError) => error));
+    const isExplained = this.refusal !== null || client !== this.client;
+    if (error && message.class !== "ephemeral" && !isExplained && !recover?.(error.code)) alert(this.rejection ? linkProblem(this.rejection) : failureText(error));
+    return error === null;
   }
 
   report(status: schema.Status): void { this.own?.change(status); }
@@ -191,17 +213,11 @@ export class Lesson implements LessonContext {
     this.streams = streams;
   }
 
-  bringForward(tab: "board" | "poll"): boolean {
-    const isInOther = holdsFocus(byId("class")) && !holdsFocus(byId(`panel-${tab}`));
-    const isShown = !this.isTeacher && !this.chat.isTyping && !isInOther;
-    if (isShown) this.tabs.show(`tab-${tab}`);
-    return isShown;
-  }
-
-  /** Shows a banner until the user dismisses it. */
-  alert(text: string): void {
-    byId("alert-text").textContent = text;
-    byId("alert").hidden = false;
+  showPoll(): boolean {
+    if (this.isTeacher || this.chat.isTyping || (holdsFocus(byId("class")) && !holdsFocus(byId("panel-poll")))) return false;
+    this.tabs.show("tab-poll");
+    if (!this.replay) setFullScreen(false);
+    return true;
   }
 
   announce(text: string): void {
@@ -236,21 +252,30 @@ export class Lesson implements LessonContext {
     byId("compose").dataset.member = member ?? "";
     if (!fatal) return;
     this.log = "";
-    if (!isFinal(fatal.code)) this.chat.live.note(t("roomLeft", fatal.message));
+    if (!isFinal(fatal.code)) this.rejection = fatal;
   }
 
   private refusalText(): string | null {
+    if (this.rejection && this.refusal !== null) return linkProblem(this.rejection);
     if (!isEarly(this.refusal ?? undefined) || this.startsMs === null) return refusalText(this.refusal ?? undefined);
     return t("startsAt", new Date(this.startsMs).toLocaleString(document.documentElement.lang, { dateStyle: "medium", timeStyle: "short" }));
   }
 
   private receive(event: Ev, from: Replay | null): void {
+    if (event.class === "state") (from ? this.recorded : this.live).refresh(event.key ?? "");
+    this.writer?.confirm();
     if (event.topic === "chat" && event.class === "log") (from ? this.chat.recorded : this.chat.live).receive(event);
     if (event.topic === "board" && from === this.replay) this.board.receive(event);
     if (event.topic === "poll" && from === this.replay) this.poll.receive();
     if (event.topic === "caption" && from === this.replay) this.captions.receive(event);
-    if (event.class === "state") this.update();
+    if (event.class === "state" || event.topic === "board") this.keyChanged(event.key);
     else if (event.class === "log") this.draw();
+  }
+
+  /** Most changes concern only the board. */
+  private keyChanged(key: string | undefined): void {
+    if (key?.startsWith("board/") && key !== "board/page" && this.state.has("board/page")) this.board.redraw();
+    else this.update();
   }
 
   /** Acts on the room's state, once per batch of messages. */
@@ -284,17 +309,21 @@ export class Lesson implements LessonContext {
       this.canDraw = true;
       const { state, me, isTeacher, group, present } = this;
       document.body.classList.toggle("replaying", this.replay !== null);
-      byId("class").classList.toggle("student", !isTeacher);
-      byId("class").classList.toggle("teacher-here", isTeacher);
+      document.body.classList.toggle("student", !isTeacher);
+      byId("class").classList.toggle("tall", byId("panel-chat").hidden);
       for (const panel of this.panels) panel.draw();
       const refusal = this.replay ? this.failure : this.refusalText();
       byId("refusal").textContent = refusal;
       byId("refusal").hidden = refusal === null;
       byId("main").hidden = refusal !== null;
-      if (refusal !== null) dialogById("choice").close();
-      const isUnavailable = !this.hasMessages && !this.replay;
+      if (refusal !== null) {
+        for (const id of ["choice", "decks"]) dialogById(id).close();
+        byId("alert").hidden = true;
+        setFullScreen(false);
+      }
+      const isUnavailable = (!this.hasMessages || this.rejection !== null) && !this.replay;
       byId("unavailable").hidden = !isUnavailable;
-      update(byId("unavailable"), isUnavailable ? [t("chatUnavailable")] : []);
+      update(byId("unavailable"), isUnavailable ? [this.rejection ? linkProblem(this.rejection) : t("chatUnavailable")] : []);
       const isAllMuted = schema.muteOf(state)?.all ?? false;
       this.rule.hidden = group !== null || !(schema.isMuted(state, me) || (isTeacher && isAllMuted));
       this.rule.textContent = t(!isAllMuted ? "mutedYou" : isTeacher ? "mutedTeacher" : "muted");

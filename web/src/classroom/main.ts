@@ -7,6 +7,7 @@ import { EdgeSelector } from "../../client/src/edge-selector";
 import { isEarly, isFinal, type Transport, type WatchEvent } from "../../client/src/index";
 import { after, type Cancel } from "../../client/src/timers";
 import { byId, update } from "../shared/dom";
+import { setControl } from "../shared/focus";
 import { chooseLanguage } from "../shared/texts";
 import * as tokens from "../shared/token";
 import { addressOf } from "./address";
@@ -19,6 +20,7 @@ import { Connection } from "./connection";
 import { fallbackReason } from "./context";
 import { Edges } from "./edges";
 import { OwnConnection } from "./indicator";
+import { expand, setUpLayout } from "./layout";
 import { Lesson } from "./lesson";
 import { LocalEdge } from "./local-edge";
 import { Recordings } from "./recordings";
@@ -34,7 +36,7 @@ const REFRESH_MS = 1_000;
 
 const ui = {
   room: byId<HTMLSelectElement>("room"), stream: byId<HTMLSelectElement>("stream"), edge: byId<HTMLSelectElement>("edge"),
-  status: byId("status"), from: byId("from"), transport: byId("transport"),
+  status: byId("status"), from: byId("from"), transport: byId("transport"), board: byId("tab-board"),
 };
 
 const fragment = new URLSearchParams(location.hash.slice(1));
@@ -42,10 +44,11 @@ const via = new URLSearchParams(location.search).get("via");
 const address = addressOf(location.href);
 const onController = address === null;
 const adminToken = onController ? tokens.token() : null;
-byId("room-name").textContent = titleIn(api.userToken ?? "", address?.room ?? "");
+byId("room-name").textContent = titleIn(api.userToken ?? "", address?.room ?? "Longspan");
 byId("dashboard").hidden = !onController;
 if (address) Object.assign(byId("check"), { hidden: false, href: api.withToken(`${address.edge}/check/${encodeURIComponent(address.room)}`) });
-byId<HTMLDetailsElement>("connection").open = onController;
+setUpLayout();
+expand("diagnostics", onController);
 
 const edges = new Edges();
 const local = new LocalEdge();
@@ -78,7 +81,7 @@ const studio = new Studio(lesson, {
   changed: () => show(),
   live: () => { stage.muted = false; },
 });
-const own = new OwnConnection({ watched: () => stage.qualities, sent: () => studio.stats(), isActive: () => !isOver() });
+const own = new OwnConnection({ watched: () => stage.qualities, sent: () => studio.stats(), isActive: () => !isOver() && lesson.refusal === null });
 const source = () => ({ urls: edges.size > 0 || !address ? urls() : [address.edge], room: address?.room ?? ui.room.value, ...(api.userToken && { token: api.userToken }) });
 const recordings = new Recordings(lesson, source);
 const replays = new Replays(lesson, source, {
@@ -86,8 +89,8 @@ const replays = new Replays(lesson, source, {
   silenced: () => { stage.muted = true; },
 });
 
-/** The room has ended, or this user was removed from it, or the page only replays it. */
-const isOver = () => replays.isOnly || (lesson.room === ui.room.value && isFinal(lesson.refusal ?? undefined));
+/** The room has ended, or this user was removed from it or has no valid link, or the page only replays it. */
+const isOver = () => replays.isOnly || (lesson.room === ui.room.value && (isFinal(lesson.refusal ?? undefined) || lesson.refusal === lesson.rejection?.code));
 
 /** Before the room's start only the lesson's client tries to enter. */
 const isWaiting = () => lesson.room === ui.room.value && isEarly(lesson.refusal ?? undefined);
@@ -221,7 +224,12 @@ async function checkEdge(): Promise<void> {
 }
 
 function show(): void {
-  const { replay } = lesson;
+  const { replay, rejection } = lesson;
+  // Streams may outlast their token, and a webhook may allow nothing but watching.
+  if (rejection && lesson.refusal !== rejection.code && (!room || rejection.code.startsWith("token_")) && !studio.isLive && !stage.isPlaying) {
+    lesson.refusal = rejection.code;
+    lesson.update();
+  }
   const known = replay ? null : liveRoom();
   const announced = schema.stageOf(lesson.state).map(({ member, stage }) => ({ member, stage: { ...stage, name: lesson.nameOf(member, stage.name) } }));
   const withMe = withSpeakers(announced, studio.isLive && lesson.isTeacher && !lesson.group ? [lesson.me] : []);
@@ -240,7 +248,8 @@ function show(): void {
   lesson.published(new Map(published.filter(({ stream }) => streams.includes(stream)).map(({ stream, generation }) => [stream, generation])));
   const programmes = group === 0 ? programmesOf(streams, onStage) : [];
   fill(ui.stream, programmes.map((stream) => ({ value: stream, text: stream })), ui.stream.value || fragment.get("stream"));
-  byId("connection").hidden = !showsNetwork();
+  byId("diagnostics").hidden = !showsNetwork();
+  if (!showsNetwork()) expand("diagnostics", false);
   const order = urls();
   stage.hasP2p = known?.p2p === true && canShare();
   // The edge's own members are known sooner, and may show that the class is large.
@@ -250,11 +259,13 @@ function show(): void {
     streams, ...codecLimits(known?.streams ?? [], via), group, stage: speakers, programme: ui.stream.value || null, isHere, me: replay ? [] : lesson.names, nameOf,
     isPublishing: studio.isLive, audience, isMultiplexed: order.every((url) => url.startsWith("https:")),
   });
-  document.title = ui.room.value ? `${ui.room.value} · Longspan` : "Longspan";
+  document.title = ui.room.value ? `${titleIn(api.userToken ?? "", ui.room.value)} · Longspan` : "Longspan";
   if (order.length > 0) studio.use(order);
   else if (!replay) return;
-  stage.emptyText = replay?.phase === "loading" ? "loading" : group === 0 ? "nothing" : "quietGroup";
+  stage.emptyText = (replay ? replay.phase === "loading" : !known) ? "loading" : group > 0 ? "quietGroup" : lesson.isTeacher ? "begin" : "nothing";
+  stage.hasBoard = lesson.board.isUsed;
   stage.show(ui.room.value, known || replay ? tiles.map(withMedia) : [], order, studio.streams, replay);
+  drawBoardButton();
   lesson.isSlow = stage.hasPausedVideo;
   // Only speakers report, and only on a change: every member receives every report.
   lesson.report({ connection: studio.isLive && own.quality !== "good" ? own.quality : undefined });
@@ -265,6 +276,14 @@ function show(): void {
   if (!known || !stream) return connection.clear();
   // Only the edge in use knows the path of what is shown; until it reports, the last one stays.
   if (known.edge === edgeInUse()?.id) connection.show(known.edge, stream);
+}
+
+function drawBoardButton(): void {
+  const { isTeacher, mayDraw, board } = lesson;
+  const isOffered = isTeacher || (mayDraw && board.page.hidden !== true) || (board.isUsed && stage.coversBoard);
+  setControl(ui.board, { hidden: !isOffered });
+  ui.board.ariaPressed = String(board.isUsed && !stage.coversBoard);
+  update(byId("board-label"), [t(mayDraw && !isTeacher ? "draw" : "board")]);
 }
 
 function withMedia(tile: Tile): StageTile {
@@ -298,7 +317,7 @@ async function loop(): Promise<void> {
     own.responded(performance.now() - began);
   } catch (error) {
     // The page goes on with what it knows: streams do not need the controller.
-    problem = showsNetwork() ? (error as Error).message : stage.qualities.some((quality) => quality !== "lost") ? "" : t("reconnecting");
+    problem = onController ? (error as Error).message : stage.qualities.some((quality) => quality !== "lost") ? "" : t("reconnecting");
   }
   if (!problem && !ui.room.value) problem = t("noRoom");
   if (!problem && edges.size === 0) problem = t("noEdge");
@@ -320,6 +339,11 @@ async function followSwitches(token: string): Promise<void> {
   }
 }
 
+ui.board.addEventListener("click", () => {
+  lesson.board.use(ui.board.ariaPressed !== "true");
+  stage.unpin();
+  show();
+});
 keepAwake();
 if (address) replays.openFromUrl();
 for (const select of [ui.room, ui.stream, ui.edge]) select.addEventListener("change", () => void loop());

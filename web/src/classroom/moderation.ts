@@ -4,6 +4,7 @@ import * as schema from "../../client/src/classroom";
 import type { Applied, LongspanError, Permissions, RoomAdmin } from "../../client/src/index";
 import { after } from "../../client/src/timers";
 import type { LessonContext } from "./context";
+import { failureText } from "./failure";
 import { t } from "./text";
 
 /** Most changes of permissions in flight. A browser has six connections to an edge, and video needs some. */
@@ -23,10 +24,10 @@ export class Moderation {
   private readonly inGroups = new Set<string>();
   private wereGroupsOpen = false;
 
-  /** `report` shows a failure, or the edges that were not reached. */
+  /** `reporter` returns what shows a failure, or the edges that were not reached. */
   constructor(
     private readonly lesson: Pick<LessonContext, "state" | "me" | "roster" | "nameOf">,
-    private readonly report: (text: string) => void,
+    private readonly reporter: () => (text: string) => void,
   ) {}
 
   /** Like all methods, it resolves also after a failure, to false: a student's own token may allow publishing. */
@@ -90,15 +91,15 @@ export class Moderation {
   /** Returns whether it succeeded. `ignored`: the codes of errors that are not shown. */
   private async request(failed: string, send: (admin: RoomAdmin) => Promise<Applied>, ignored: string[] = []): Promise<boolean> {
     if (!this.admin) return false;
+    const report = this.reporter();
     try {
       const { unreached } = await send(this.admin);
-      if (unreached.length > 0) this.report(t("unreached", unreached.map(({ edge }) => edge).join(", ")));
+      if (unreached.length > 0) report(t("unreached", unreached.map(({ edge }) => edge).join(", ")));
       return true;
     } catch (error) {
-      const { code, message } = error as LongspanError;
-      const why = code === "unsupported" ? t("failed.unsupported") : code === "unavailable" || code === "no_answer" ? t("failed.unavailable") : message;
+      const { code } = error as LongspanError;
       // The page says itself that the class has ended.
-      if (code !== "room_ended" && !ignored.includes(code)) this.report(`${failed} ${why}`);
+      if (code !== "room_ended" && !ignored.includes(code)) report(`${failed} ${failureText(error as LongspanError)}`);
       return false;
     }
   }

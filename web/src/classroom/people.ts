@@ -19,7 +19,7 @@ const MAX_LISTED = 100;
 /** The search is offered from this many members on. */
 const MIN_SEARCHED = 10;
 
-type Action = "invite" | "lower" | "remove" | "mute" | "unmute" | "manage";
+type Action = "invite" | "lower" | "remove" | "mute" | "unmute" | "manage" | "pen";
 
 export class People {
   private readonly raise = byId<HTMLButtonElement>("raise");
@@ -52,7 +52,7 @@ export class People {
     const [hands, stage] = [schema.handsOf(state), schema.stageOf(state)];
     badge("people-count", this.lesson.present.count);
     badge("hands-count", hands.length);
-    this.end.hidden = !this.lesson.moderation.admin;
+    this.end.hidden = !this.lesson.moderation.admin || !this.lesson.isPresenter;
     // Who speaks needs no hand.
     setControl(this.raise, { hidden: isTeacher || streams.has(schema.streamOf(me)), disabled: me === "" || schema.isChatMuted(state, me) });
     update(this.raise, [icon("hand"), element("span", this.isRaised() ? t("lower") : t("raise"))]);
@@ -103,9 +103,13 @@ export class People {
   private row(member: string, given: unknown, buttons: Child[], ...children: Child[]): HTMLElement {
     const [name, isMe] = [this.nameOf(member, given), member === this.lesson.me];
     const manage = !isMe && this.lesson.moderation.admin !== null && this.button("manage", "ellipsis", { "aria-label": t("manage", name), "aria-haspopup": "dialog" });
+    const hasPen = schema.hasPen(this.lesson.state, member);
+    const label = t(hasPen ? "takePen" : "givePen", name);
+    const pen = !isMe && !this.lesson.appUsers.lacksPage(member)
+      && h("button", { type: "button", "data-action": "pen", class: hasPen && "on", "aria-label": label, title: label }, icon("pen"));
     return h("li", { "data-member": member }, h("span", { class: isMe ? "name me" : "name" }, isMe ? t("you", name) : name),
       this.lesson.isTeacher && schema.isChatMuted(this.lesson.state, member) && h("span", { class: "dim" }, t("chatMuted")),
-      ...children, this.lesson.isTeacher && h("span", { class: "actions" }, ...buttons, manage));
+      ...children, this.lesson.isTeacher && h("span", { class: "actions" }, ...buttons, pen, manage));
   }
 
   private button(action: Action, text: Key, attributes = {}): Child {
@@ -119,13 +123,20 @@ export class People {
   private async act(action: Action, member: string): Promise<void> {
     const { lesson } = this;
     if (action === "manage") return this.manage(member);
-    if (action === "invite") await lesson.moderation.callOnStage(member);
+    if (action === "pen") return this.togglePen(member);
     const hand = schema.handsOf(lesson.state).find((it) => it.member === member)?.hand;
     const name = userToken === null ? hand?.name ?? lesson.roster.get(member)?.name : undefined;
-    if (action === "invite") void lesson.publish(schema.stage(member, { audio: true, video: true, ...(typeof name === "string" && { name }) }));
+    if (action === "invite") void lesson.publish(schema.stage(member, { audio: true, video: true, ...(typeof name === "string" && { name }) }), { ready: lesson.moderation.callOnStage(member) });
     if (hand && (action === "invite" || action === "lower")) void lesson.publish(schema.lowerHand(member));
     if (action === "remove") await Promise.all([lesson.publish(schema.stage(member, null)), lesson.moderation.takeOffStage(member)]);
     if (action === "mute" || action === "unmute") await this.allowAudio(member, action === "unmute");
+  }
+
+  private togglePen(member: string): void {
+    const { lesson } = this;
+    const [isGiven, page] = [!schema.hasPen(lesson.state, member), schema.pageOf(lesson.state)];
+    void lesson.publish(schema.givePen(member, isGiven));
+    if (isGiven && (!page || page.hidden)) void lesson.publish(schema.turnTo({ page: 1, ...page, hidden: undefined }));
   }
 
   private manage(member: string): void {
@@ -138,14 +149,14 @@ export class People {
 
   private async allowChat(member: string, isAllowed: boolean): Promise<void> {
     const permitted = this.lesson.moderation.allowMessages(member, isAllowed);
-    if (isAllowed) await permitted;
-    await this.lesson.publish(schema.muteChat(member, !isAllowed));
+    await this.lesson.publish(schema.muteChat(member, !isAllowed), { ready: isAllowed ? permitted : undefined });
   }
 
   private async expel(member: string): Promise<void> {
     const { lesson } = this;
     if (!await lesson.moderation.remove(member)) return;
     if (lesson.state.has(`stage/${member}`)) void lesson.publish(schema.stage(member, null));
+    if (schema.hasPen(lesson.state, member)) void lesson.publish(schema.givePen(member, false));
     if (lesson.state.has(`hand/${member}`)) void lesson.publish(schema.lowerHand(member));
   }
 
@@ -161,10 +172,9 @@ export class People {
 
   private async allowAudio(member: string, audio: boolean): Promise<void> {
     const permitted = this.lesson.moderation.allowAudio(member, audio);
-    if (audio) await permitted;
     // The stage records who is muted.
     const message = isUninvited(this.lesson, member) ? schema.stage(member, { audio, video: true }) : schema.allowAudio(this.lesson.state, member, audio);
-    if (message) void this.lesson.publish(message);
+    if (message) await this.lesson.publish(message, { ready: audio ? permitted : undefined });
   }
 }
 

@@ -32,7 +32,10 @@ export class PollTab {
       byId("ask-problem").textContent = isValid ? "" : t("pollIncomplete", schema.MAX_OPTIONS);
       if (!isValid) return;
       const id = crypto.getRandomValues(new Uint32Array(1))[0]!.toString(16);
-      if (await lesson.publish(schema.ask({ id, question: question.value.trim(), options: answers, open: true }))) question.value = options.value = "";
+      const typed = [question.value, options.value] as const;
+      question.value = options.value = "";
+      // One that was refused returns to the form, unless another one was started.
+      if (!await lesson.publish(schema.ask({ id, question: typed[0].trim(), options: answers, open: true })) && !question.value) [question.value, options.value] = typed;
     });
   }
 
@@ -42,7 +45,7 @@ export class PollTab {
     const news = poll ? `${poll.id} ${poll.open}` : "";
     if (poll && news !== this.announced && !this.lesson.isTeacher) this.lesson.announce(t(poll.open ? "pollOpened" : "pollEnded", poll.question));
     this.announced = news;
-    if (poll?.open && poll.id !== this.shown && this.lesson.bringForward("poll")) this.shown = poll.id;
+    if (poll?.open && poll.id !== this.shown && this.lesson.showPoll()) this.shown = poll.id;
   }
 
   draw(): void {
@@ -53,7 +56,7 @@ export class PollTab {
     // A member who has rewound could still vote.
     const counts = poll && (isTeacher || (replay && me === "") || !poll.open || mine !== undefined) ? schema.countOf(state, poll) : null;
     const all = counts?.reduce((sum, count) => sum + count, 0) ?? 0;
-    badge("poll-count", poll?.open ? all || t("newPoll") : "");
+    badge("poll-count", poll?.open ? all || (isTeacher ? "" : t("newPoll")) : "");
     const drawn = JSON.stringify([poll, counts, mine, isTeacher, !replay, document.documentElement.lang]);
     if (drawn === this.drawn) return;
     this.drawn = drawn;

@@ -9,7 +9,7 @@ import { clock } from "./clock";
 import type { LessonContext } from "./context";
 import { dateOf, type FileLink, listOf, showFiles } from "./files-dialog";
 import { icon } from "./icons";
-import { canReplay } from "./role";
+import { canReplay, roleIn } from "./role";
 import { t } from "./text";
 
 /** After the class, a list that failed is requested again this often, after pauses of one to two times `RETRY_MS`. */
@@ -42,7 +42,7 @@ export class Recordings {
     indicator.hidden = !recording;
     indicator.classList.toggle("interrupted", isInterrupted);
     update(indicator, [t(isInterrupted ? "recordingInterrupted" : "recorded")]);
-    button.hidden = recording === undefined || !lesson.moderation.admin;
+    button.hidden = recording === undefined || !lesson.moderation.admin || roleIn(userToken ?? "") === "assistant";
     button.classList.toggle("stop", this.isRecording);
     button.ariaLabel = t(recording ? "stopRecordingNow" : "record");
     update(button, [t(recording ? "stopRecording" : "record")]);

@@ -4,6 +4,7 @@ import { breakoutOf } from "../../client/src/classroom";
 import { type LongspanError, type RecordingsOptions, replay, type ReplayEvent } from "../../client/src/index";
 import { byId, element, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
+import { alertHere } from "./alert";
 import { dateOf, replayProblem } from "./files-dialog";
 import { icon } from "./icons";
 import type { Lesson } from "./lesson";
@@ -83,7 +84,7 @@ export class Replays {
     if (event.type !== "status") return;
     const { phase, error } = event;
     if (phase === "closed" && this.isOnly) this.failure = error;
-    else if (phase === "closed" && error) this.lesson.alert(replayProblem(error));
+    else if (phase === "closed" && error) alertHere()(replayProblem(error));
     // A recording that has only just begun, or whose class has just ended, still grows.
     const { start = 0, end = 0, isComplete = false } = this.lesson.replay ?? {};
     const hasCaughtUp = phase === "ended" && (isComplete || (this.lesson.refusal === null && end > start));

@@ -1,6 +1,6 @@
 // What a token lets its user do, as far as the page needs to know. The edges check it. Pure.
 
-interface Claims { sub?: unknown; name?: unknown; video?: { room?: unknown; hidden?: boolean; canPublishData?: boolean; roomAdmin?: boolean; canReplay?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
+interface Claims { sub?: unknown; name?: unknown; video?: { room?: unknown; role?: unknown; hidden?: boolean; canPublishData?: boolean; roomAdmin?: boolean; canReplay?: boolean }; messages?: { publish?: { topic?: unknown }[] } }
 
 /** Whether a token is a teacher's: it lets its user call others on stage. Null: it does not say. */
 export const canTeach = (token: string) => hasGrant(token, "stage");
@@ -8,10 +8,17 @@ export const canTeach = (token: string) => hasGrant(token, "stage");
 /** Whether a token lets its user type captions. */
 export const canCaption = (token: string) => hasGrant(token, "caption") === true;
 
+/** Whether a token lets its user draw without being given the pen. */
+export const canDraw = (token: string) => hasGrant(token, "board") === true;
+
+export const roleIn = (token: string) => claimsOf(token)?.video?.role;
+const isStaff = (token: string) => roleIn(token) === "teacher" || roleIn(token) === "assistant";
+
 function hasGrant(token: string, wanted: string): boolean | null {
   const claims = claimsOf(token);
   if (claims?.video?.canPublishData === false) return false;
-  const grants = claims?.messages?.publish;
+  if (isStaff(token)) return true;
+  const grants = claims?.messages?.publish ?? (roleIn(token) === "student" ? [] : null);
   if (!Array.isArray(grants)) return isRoomAdmin(token) || null;
   return grants.some(({ topic }) => typeof topic === "string" && (topic === wanted || (topic.endsWith("*") && wanted.startsWith(topic.slice(0, -1)))));
 }
@@ -35,7 +42,7 @@ export function titleIn(token: string, room: string): string {
 }
 
 /** Whether the edges enforce its user's decisions. */
-export const isRoomAdmin = (token: string) => claimsOf(token)?.video?.roomAdmin === true;
+export const isRoomAdmin = (token: string) => (claimsOf(token)?.video?.roomAdmin ?? isStaff(token)) === true;
 
 export const canReplay = (token: string) => claimsOf(token)?.video?.canReplay !== false;
 

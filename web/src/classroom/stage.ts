@@ -7,6 +7,7 @@ import { setControl } from "../shared/focus";
 import { userToken } from "./api";
 import { seemsSlow } from "./audience";
 import { deviceProblems, refusalText } from "./context";
+import { linkProblem } from "./failure";
 import { loadHlsJs, loadP2pScript } from "./hls-script";
 import { icon } from "./icons";
 import { indicator } from "./indicator";
@@ -14,9 +15,8 @@ import { tileWidth, type Tile } from "./stage-plan";
 import { t } from "./text";
 import { sessionOf } from "./webrtc";
 
-/** Between tiles, in pixels; and where the class is below the stage. Both as in the style. */
+/** Between tiles, in pixels, as in the style. */
 const GAP = 6;
-const NARROW = "(max-width: 560px), (max-width: 820px) and (min-height: 501px)";
 
 export interface StageEvents {
   /** Something about how the first tile comes here. */
@@ -46,6 +46,7 @@ interface Shown {
 
 export class Stage {
   private readonly tiles = byId("tiles");
+  private readonly strip = byId("strip");
   private readonly notice = byId("notice");
   private readonly audioButton = byId("unmute");
   private readonly audioOnlyButton = byId("audio-only");
@@ -58,11 +59,15 @@ export class Stage {
   /** The stream that the user enlarged; "": none, though there is a screen. */
   private enlarged: string | null = null;
   private first: Shown | null = null;
+  private arranged = "";
   private replay: Replay | null = null;
   /** What is shown while there are no tiles. */
-  emptyText: "nothing" | "quietGroup" | "loading" = "nothing";
+  emptyText: "nothing" | "begin" | "quietGroup" | "loading" = "loading";
   /** Whether streams that start over HLS are shared with peers. */
   hasP2p = false;
+  /** Whether the lesson uses the board, and whether a screen or a pinned tile has its place. */
+  hasBoard = false;
+  coversBoard = false;
 
   constructor(private readonly events: StageEvents) {
     this.audioButton.addEventListener("click", () => {
@@ -74,8 +79,8 @@ export class Stage {
       for (const shown of this.shown.values()) if (shown.viewer) this.configure(shown.viewer, shown.tile);
       this.draw();
     });
-    new ResizeObserver(() => this.resize()).observe(this.tiles);
-    new MutationObserver(() => this.resize()).observe(byId("main"), { attributeFilter: ["class"] });
+    const observer = new ResizeObserver(() => requestAnimationFrame(() => this.resize()));
+    for (const area of [this.tiles, this.strip]) observer.observe(area);
   }
 
   /** The URL of the edge that the first tile comes from; null: nothing plays. */
@@ -94,6 +99,7 @@ export class Stage {
 
   /** How well each stream arrives that has begun to play. */
   get qualities(): Quality[] { return [...this.shown.values()].flatMap(({ viewer }) => (viewer?.transport ? [viewer.quality] : [])); }
+  get isPlaying(): boolean { return [...this.shown.values()].some(({ viewer, problem }) => viewer?.transport && viewer.quality !== "lost" && problem?.code !== "refused"); }
   get hasPausedVideo(): boolean { return [...this.shown.values()].some(({ viewer }) => viewer?.videoPaused); }
 
   get muted(): boolean { return this.isMuted; }
@@ -122,11 +128,11 @@ export class Stage {
 
   draw(): void {
     const all = [...this.shown.values()];
-    const big = all.length < 2 ? undefined : this.enlarged === null ? all.find(({ tile }) => tile.isScreen) : this.shown.get(this.enlarged);
-    this.tiles.classList.toggle("focused", big !== undefined);
-    this.resize();
+    const canEnlarge = all.length + Number(this.hasBoard) > 1;
+    const big = !canEnlarge ? undefined : this.enlarged === null ? all.find(({ tile }) => tile.isScreen) : this.shown.get(this.enlarged);
+    this.arrange(big);
     // What concerns the whole stage is written across it, and everything else in its tile.
-    const general = all.map(problemOf).find((it) => it?.code === "tap" || (all.length === 1 && it?.code !== "refused"));
+    const general = this.tiles.hidden ? null : all.map(problemOf).find((it) => it?.code === "tap" || (all.length === 1 && it?.code !== "refused"));
     for (const shown of all) {
       const { tile, figure, placeholder, caption, enlarge, note, viewer } = shown;
       const problem = problemOf(shown);
@@ -138,7 +144,7 @@ export class Stage {
       update(caption, [audio && h("span", { role: "img", ...audio }, icon("mic")), name, connection ? indicator(connection) : null]);
       figure.classList.toggle("speaking", isSpeaking);
       figure.classList.toggle("big", shown === big);
-      setControl(enlarge, { hidden: all.length < 2 });
+      setControl(enlarge, { hidden: !canEnlarge });
       enlarge.ariaLabel = shown === big ? t("shrink") : t("enlarge", name);
       enlarge.ariaPressed = String(shown === big);
       const isComing = !tile.isLive && !tile.isMine;
@@ -152,23 +158,41 @@ export class Stage {
       update(placeholder, text || placeholder.hidden ? [] : [h("b", {}, tile.name)]);
       shown.warning.textContent = isComing ? "" : problems;
     }
-    const text = all.length === 0 ? t(this.emptyText) : general ? describe(general) : "";
+    const text = all.length === 0 && !this.hasBoard ? t(this.emptyText) : general ? describe(general) : "";
     if (this.notice.textContent !== text) this.notice.textContent = text;
     this.notice.hidden = text === "";
     this.drawSound();
   }
 
-  /** Phones show the class below the stage, which takes less than half of the height. */
+  /** Gives the main area back to the board, or to all tiles. */
+  unpin(): void { if (this.coversBoard) this.enlarged = ""; }
+
+  /** The main area has the large tile, or else the board, or else all tiles. The others are in the strip. */
+  private arrange(big: Shown | undefined): void {
+    const [{ tiles, strip }, board, focused] = [this, byId("panel-board"), document.activeElement as HTMLElement | null];
+    const counts = () => `${tiles.childElementCount} ${strip.childElementCount}`;
+    this.coversBoard = big !== undefined;
+    tiles.hidden = this.hasBoard && !big;
+    board.hidden = !tiles.hidden;
+    const [captions, taught] = [byId("captions"), byId(board.hidden ? "area" : "sheet")];
+    if (captions.parentElement !== taught) taught.append(captions);
+    if (board.hidden && board.contains(focused)) byId("area").focus();
+    for (const shown of this.shown.values()) {
+      const place = (big ? shown === big : !this.hasBoard) ? tiles : strip;
+      if (shown.figure.parentElement === place) continue;
+      place.append(shown.figure);
+      if (shown.figure.contains(focused)) focused?.focus();
+    }
+    if (this.arranged !== counts()) this.resize();
+    this.arranged = counts();
+  }
+
   private resize(): void {
-    // `clientWidth` may be rounded up, and a row that is a fraction too wide wraps.
-    const { width, height } = this.tiles.getBoundingClientRect();
-    const isNarrow = matchMedia(NARROW).matches;
-    const isFocused = this.tiles.classList.contains("focused");
-    const count = this.shown.size - (isFocused ? 1 : 0);
-    const narrowHeight = count > 1 && this.tiles.closest(".writing") ? width * 0.36 : Math.max(width * 9 / 16, innerHeight * 0.42);
-    const fits = !isFocused ? tileWidth(count, width, isNarrow ? narrowHeight : height, GAP)
-      : isNarrow ? (width - 2 * GAP) / 3 : Math.min(width / 5, (height - GAP * (count - 1)) / count * 16 / 9);
-    this.tiles.style.setProperty("--tile", `${Math.floor(fits)}px`);
+    for (const area of [this.tiles, this.strip]) {
+      // `clientWidth` may be rounded up, and a row that is a fraction too wide wraps.
+      const { width, height } = area.getBoundingClientRect();
+      area.style.setProperty("--tile", `${tileWidth(area.childElementCount, width, Number.parseFloat(getComputedStyle(area).maxHeight) || height, GAP)}px`);
+    }
   }
 
   private add(tile: StageTile): Shown {
@@ -178,14 +202,16 @@ export class Stage {
     const caption = element("figcaption", "");
     const note = element("p", "", "note");
     const enlarge = element("button", "", "enlarge", () => {
-      this.enlarged = this.shown.get(tile.stream)?.figure.classList.contains("big") ? "" : tile.stream;
+      this.enlarged = this.shown.get(tile.stream)?.figure.classList.contains("big") ? (tile.isScreen ? "" : null) : tile.stream;
       this.draw();
+      this.events.changed();
     });
-    enlarge.append(icon("enlarge"));
+    enlarge.append(icon("pin"));
     const figure = h("figure", { class: "tile", "data-stream": tile.stream }, picture, placeholder, note, warning, caption, enlarge);
     const shown = { tile, figure, picture, placeholder, caption, note, warning, enlarge, viewer: null, recorded: null, problem: null, error: null };
     this.shown.set(tile.stream, shown);
     this.tiles.append(figure);
+    if (tile.isScreen) this.enlarged = null;
     return shown;
   }
 
@@ -251,7 +277,7 @@ export class Stage {
 
   private remove(stream: string, shown: Shown): void {
     playerOf(shown)?.close();
-    if (shown.figure.contains(document.activeElement)) this.tiles.focus();
+    if (shown.figure.contains(document.activeElement)) byId("area").focus();
     shown.figure.remove();
     this.shown.delete(stream);
     if (this.enlarged === stream) this.enlarged = null;
@@ -286,4 +312,4 @@ function problemOf({ viewer, problem }: Shown): TileProblem | null {
   return viewer.videoPaused ? null : problem?.code === "stalled" ? VIDEO_STALLED : problem;
 }
 
-const describe = ({ code, detail, reason }: TileProblem) => (reason === "too_many_transcodes" ? t("transcodeLimit") : refusalText(reason) ?? t(code, detail));
+const describe = ({ code, detail, reason }: TileProblem) => (reason === "too_many_transcodes" ? t("transcodeLimit") : refusalText(reason) ?? (reason?.startsWith("token_") ? linkProblem({ code: reason, message: detail }) : t(code, detail)));

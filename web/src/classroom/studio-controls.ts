@@ -27,9 +27,8 @@ export function drawControls({ join, isLive, camera, microphone, isMuted, maySho
   // Phones cannot share their screen.
   const canShare = mayShow && "getDisplayMedia" in (navigator.mediaDevices ?? {});
   button("share", "screen", isSharing ? "stopSharing" : "shareScreen", isLive && canShare).classList.toggle("on", isSharing);
-  button("devices", "settings", "settings", isLive);
+  button("devices", "settings", "devices", isLive);
   button("leave", "leave", "leave", isLive);
-  byId("controls").classList.toggle("live", isLive);
   update(byId("warning"), isLive ? [deviceProblems({ camera, microphone }).join(" ")].filter(Boolean) : []);
 }
 

@@ -4,12 +4,13 @@ import * as schema from "../../client/src/classroom";
 import { type LongspanError, publish, type Publisher, type PublishEvent } from "../../client/src/index";
 import { REOPEN_MS } from "../../client/src/media/devices";
 import { after } from "../../client/src/timers";
-import { byId } from "../shared/dom";
+import { byId, element } from "../shared/dom";
 import { userToken } from "./api";
 import { screenIn, streamIn } from "./breakout";
 import { type LessonContext, refusalText } from "./context";
 import { type Device, DeviceDialog, type Opened, type Problems, stop, tracksOf } from "./device-dialog";
 import { Meter } from "./meter";
+import { acrossReload } from "./reload";
 import { drawControls } from "./studio-controls";
 import { type Key, t } from "./text";
 import { sessionOf } from "./webrtc";
@@ -49,6 +50,8 @@ export class Studio {
   private isMicOn = true;
   private isSpeaking = false;
   private hasEncoder = true;
+  /** A reload has ended what this tab sent, and the user has not been asked to go on yet. */
+  private wasLive: boolean = acrossReload("live", () => this.isLive || this.wasLive) ?? false;
   /** As of the last update: the room, the number of the breakout room, the message log and the invitation to the stage. */
   private last = { room: "", group: 0, log: "", invitation: null as number | null };
 
@@ -83,7 +86,7 @@ export class Studio {
 
   /** Makes what is sent agree with the room's state. It must not wait for anything: the page may be hidden. */
   update(): void {
-    const { state, me, room, log, isTeacher } = this.lesson;
+    const { liveState: state, me, room, log, isTeacher } = this.lesson;
     const group = this.lesson.group?.number ?? 0;
     const invitation = group > 0 ? null : schema.invitationOf(state, me);
     const before = this.last;
@@ -97,7 +100,12 @@ export class Studio {
     if (this.isLive && log !== "" && log !== before.log && invitation === null) this.announce();
     // Returning from a breakout room is no new invitation.
     const isInvited = invitation !== null && invitation !== before.invitation && group === before.group;
-    if (isInvited && maySpeak && !isTeacher && !this.isLive) {
+    // Another tab has left her on the stage, as when its link expired.
+    const isAwaited = before.log === "" && state.get(`stage/${me}`)?.from === me && !this.lesson.streams.has(schema.streamOf(me));
+    const isResuming = (this.wasLive || (isAwaited && log !== "" && group === 0)) && maySpeak && !this.isLive;
+    this.wasLive &&= !maySpeak && log === "";
+    if (isResuming) void this.ask("offAir");
+    else if (isInvited && maySpeak && !isTeacher && !this.isLive) {
       this.lesson.announce(t("invitedNews"));
       void this.ask("invited", false);
     }
@@ -123,7 +131,9 @@ export class Studio {
   /** Shows the devices, and goes on stage if the user wants to. */
   private async ask(title: Key, takesFocus = true): Promise<void> {
     if (this.lesson.isTeacher) this.lesson.moderation.restoreSelf();
-    const opened = await this.dialog.open(t(title), null, takesFocus);
+    const opened = await this.dialog.open(title, null, takesFocus);
+    // Otherwise the class would keep waiting for her.
+    if (!opened?.media && title === "offAir" && this.lesson.isTeacher) void this.lesson.publish(schema.stage(this.lesson.me, null));
     if (!opened?.media) return;
     this.isMicOn = true;
     const publisher = this.publish(streamIn(this.lesson.me, this.last.group), opened.media, "camera", (event) => {
@@ -151,7 +161,7 @@ export class Studio {
   }
 
   private async changeDevices(): Promise<void> {
-    const opened = await this.dialog.open(t("devices"), { media: this.media, problems: this.problems });
+    const opened = await this.dialog.open("devices", { media: this.media, problems: this.problems });
     if (opened?.media && opened.media !== this.media) this.take(opened);
   }
 
@@ -170,7 +180,7 @@ export class Studio {
     if (event.type !== "status") return;
     const { phase, error } = event;
     if (phase === "closed" && error) this.leave(describe(error));
-    else if (phase === "open") note(t("live"));
+    else if (phase === "open") note(t("live"), true);
     else if (phase === "reconnecting" && (!error || NETWORK_ERRORS.includes(error.code))) note(t("reconnecting"));
     else if (error) note(describe(error));
   }
@@ -185,7 +195,7 @@ export class Studio {
       const [track] = tracksOf(media, device);
       if (!track || !isWanted()) return stop(media);
       this.setDevice(device, [track]);
-      note(t(`switched.${device}`, track.label));
+      note(t(`switched.${device}`, track.label), true);
     });
   }
 
@@ -210,7 +220,7 @@ export class Studio {
     this.isSpeaking = false;
     for (const it of [media, screenMedia]) stop(it);
     for (const it of [publisher, screen, meter]) it?.close();
-    note(why);
+    note(why, why === t("left") || why === t("removed"));
     if (lesson.isTeacher && lesson.room === last.room && last.group === 0) void lesson.publish(schema.stage(lesson.me, null));
   }
 
@@ -286,7 +296,10 @@ export class Studio {
   }
 }
 
-function note(text: string): void { byId("sending").textContent = text; }
+/** What needs no action `isPassing`, and is shown only for a moment. */
+function note(text: string, isPassing = false): void {
+  if (byId("sending").textContent !== text) byId("sending").replaceChildren(...text ? [element("span", text, isPassing ? "passing" : "")] : []);
+}
 
 /** A publishing error, with advice where there is any. */
 function describe({ code, message }: LongspanError): string {

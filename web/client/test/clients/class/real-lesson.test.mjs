@@ -39,7 +39,7 @@ async function inspect(page, name) {
 
 const isNear = (color, expected) => expected.every((value, at) => Math.abs(value - color[at]) < 40);
 /** An expression: the color of the board at hundredths of its width. */
-const colorAt = (x, y) => `[...$("#board").getContext("2d").getImageData(${x} * $("#board").width / 100, ${y} * $("#board").width / 100, 1, 1).data]`;
+const colorAt = (x, y, layer = "#board") => `[...$("${layer}").getContext("2d").getImageData(${x} * $("#board").width / 100, ${y} * $("#board").width / 100, 1, 1).data]`;
 const shows = (page, number, strokes) => within(`page ${number} with ${strokes} strokes`, async () => (
   await run(page, `seen("#board") !== null && $("#board").dataset.slide?.endsWith("/${number}") && $("#board").dataset.strokes === "${strokes}"`) && isNear(await run(page, colorAt(90, 3)), bandOf(number))));
 
@@ -95,17 +95,17 @@ test("a whole lesson is held, replayed and exported", async (t) => {
   await shows(anna, 2, 4);
   assert.ok(isNear(await run(anna, colorAt(40, 48)), [192, 73, 47]), "the stroke is on her slide");
   await drag(teacher, "pointer", [80, 50]);
-  await within("she sees the pointer", async () => (await run(anna, colorAt(80, 50)))[1] < 150);
+  await within("she sees the pointer", async () => isNear(await run(anna, colorAt(80, 50, "#moving")), [240, 48, 42]));
   await is(anna, "the next slides are fetched ahead", `performance.getEntriesByType("resource").some(({ name }) => /deck-\\w+\\/4\\?/.test(name))`);
 
   await caption(teacher, "zh", "五分之二");
   await caption(teacher, "en", `Two fifths ${MARKUP}`);
-  await is(anna, "she reads English, as text", `seen("#captions") === ${JSON.stringify(`Two fifths ${MARKUP}`)} && seen("#captioner") === null`);
+  await is(anna, "she reads English, as text", `seen("#captions") === ${JSON.stringify(`Two fifths ${MARKUP}`)} && $("#type-captions").hidden`);
   await inspect(anna, "portrait");
   await inspect(teacher, "teacher");
   await run(anna, `$("#caption-language").value = "zh"; $("#caption-language").dispatchEvent(new Event("change"))`);
   await caption(teacher, "zh", "五分之三");
-  await is(anna, "she reads Chinese", `seen("#captions").includes("五分之三")`);
+  await is(anna, "she reads Chinese", `seen("#captions")?.includes("五分之三")`);
   await resize(anna, 780, 360);
   await is(anna, "the controls and the slide are on the screen", `["#raise", "#unmute", "#board"].map((it) => $(it).getBoundingClientRect()).every((it) => it.top > 0 && it.bottom <= innerHeight && it.right <= innerWidth)`);
   await inspect(anna, "landscape");
@@ -123,6 +123,7 @@ test("a whole lesson is held, replayed and exported", async (t) => {
   });
 
   // Names come from tokens, whatever a client claims.
+  await click(teacher, "#tab-poll");
   await run(anna, `const socket = new WebSocket("${sg.http.replace("http", "ws")}/rooms/math/messages?token=${annaToken}");
     socket.onopen = () => socket.send(JSON.stringify({ t: "hello", session: "1".repeat(32) }));
     socket.onmessage = ({ data }) => JSON.parse(data).t === "welcome" && [
@@ -164,7 +165,6 @@ test("a whole lesson is held, replayed and exported", async (t) => {
   await press(anna, "Escape", 27);
   await holds(anna, "she declines", `!$("#studio").open`);
 
-  await click(teacher, "#tab-board");
   await click(teacher, "#page-on");
   await shows(teacher, 3, 0);
   await say(teacher, "That is all");
@@ -184,9 +184,9 @@ test("a whole lesson is held, replayed and exported", async (t) => {
 
   await teacher.call("Page.navigate", { url: `${hk.http}/classroom/math?token=${teacherToken}&replay=${id}` });
   await is(teacher, "the seek bar has marks", `$("#marks").querySelectorAll(".slide").length === 3 && $("#marks").querySelectorAll(".poll").length === 2`);
-  await run(teacher, `$("#marks .poll").click(); $("#tab-board").click()`);
+  await run(teacher, `$("#marks .poll").click()`);
   await is(teacher, "the replay has her name", `$("#messages").hidden && $("#recorded-messages").textContent.includes("Anna")`);
-  await run(teacher, `$("#play").click(); $("#tab-board").click()`);
+  await run(teacher, `$("#play").click()`);
   await shows(teacher, 2, 4);
   await inspect(teacher, "replay");
   await click(teacher, "#download");

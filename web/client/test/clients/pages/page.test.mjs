@@ -14,7 +14,7 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
     const window = browser(undo);
     const open = (region, as) => window(`${backbone.edge(region).http}/classroom/math${as}`);
     const [teacher, student] = [await open("hk", "?as=teacher"), await open("sg", "")];
-    assert.deepEqual(await run(student, "['#room', '#edge', '#connection'].map(seen)"), [null, null, null], "a student has no operator's controls");
+    assert.deepEqual(await run(student, "$('#more').click(); ['#room', '#edge', '#connection', '#diagnostics'].map(seen)"), [null, null, null, null], "a student has no operator's controls");
 
     await click(student, "#raise");
     await is(teacher, "the hand is in the teacher's list", "document.querySelectorAll('#hands li[data-member]').length === 1");
@@ -38,6 +38,7 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
 
     // A stroke drawn with the pointer appears on the other page.
     await click(teacher, "#tab-board");
+    await is(teacher, "the board is shown", "$('#board').clientWidth > 400");
     const [x, y, width] = await teacher.eval("(() => { const it = document.getElementById('board'); it.scrollIntoView(); const at = it.getBoundingClientRect(); return [at.left, at.top, at.width]; })()");
     const pointer = (type, at) => teacher.call("Input.dispatchMouseEvent", { type, button: "left", buttons: 1, clickCount: 1, x: x + at, y: y + at / 2 });
     await pointer("mousePressed", width / 4);
@@ -111,7 +112,7 @@ test("with the documented tokens a student speaks, is muted and removed in a hid
   await is(teacher, "the teacher hears her, and is told why there is no video", `
     $('.tile[data-stream=anna] video.front')?.currentTime > 0 && seen('.tile .placeholder') === 'anna' && seen('.tile .warning').includes('Camera is in use')`);
   await is(teacher, "the teacher sees who is speaking", "!!$('.tile.speaking')");
-  assert.deepEqual(await run(anna, "['#mic', '#camera', '#share', '#devices', '#leave'].map(seen)"), ["Mute", "Start video", "Share screen", "Settings", "Leave stage"]);
+  assert.deepEqual(await run(anna, "$('#more').click(); ['#mic', '#camera', '#share', '#devices', '#leave'].map(seen)"), ["Mute", "Start video", "Share screen", "Audio and video settings", "Leave stage"]);
   await run(anna, "broken.video = null");
   await click(anna, "#camera");
   await is(teacher, "the placeholder is gone", "seen('.tile .placeholder') === null");

@@ -30,7 +30,7 @@ test("a class is recorded, rewound and replayed", async (t) => {
   const [teacher, anna] = [await window(`${http}/classroom/math?token=${teacherToken}`), await window(`${http}/classroom/math?token=${annaToken}`, READER)];
   const epoch = Date.now();
   undo.push(encode(`${rtmp}/live/math/teacher?token=${teacherToken}`, epoch));
-  await is(anna, "she sees the teacher, unrecorded", "shown('teacher') > 0 && seen('#recorded') === null && seen('#rewind') === null");
+  await is(anna, "she sees the teacher, unrecorded", "shown('teacher') > 0 && seen('#recorded') === null && $('#rewind').hidden");
 
   await click(teacher, "#record");
   await is(teacher, "it is recorded", "seen('#record') === 'Stop'");
@@ -57,7 +57,7 @@ test("a class is recorded, rewound and replayed", async (t) => {
   await is(anna, "she has paused the past", "$('#replay').dataset.phase === 'playing' && shown('teacher') > 0 && !press('k')");
   await click(teacher, "#tab-hands");
   await click(teacher, "[data-member=anna] [data-action=invite]");
-  await is(anna, "an invitation brings her back", "$('#studio').open && seen('#seek') === null && seen('#rewind') === null");
+  await is(anna, "an invitation brings her back", "$('#studio').open && seen('#seek') === null && $('#rewind').hidden");
 
   await click(teacher, "#end");
   await click(teacher, "#end-class");

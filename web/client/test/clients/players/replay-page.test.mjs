@@ -9,7 +9,7 @@ import { READER } from "../../time-code.mjs";
 
 const TILES = "[...document.querySelectorAll('.tile')].map((it) => it.dataset.stream).sort().join()";
 const LAST_CHAT = "$('#recorded-messages').lastChild?.lastChild.textContent";
-const INK = "$('#board').getContext('2d').getImageData(0, 0, $('#board').width, $('#board').height).data.some(Boolean)";
+const INK = "[$('#board'), $('#moving')].some((layer) => !layer.hidden && layer.getContext('2d').getImageData(0, 0, layer.width, layer.height).data.some(Boolean))";
 /** Keeps every notice in `notes`. */
 const NOTES = `window.notes = new Set(); addEventListener("DOMContentLoaded", () => {
   const note = document.querySelector("#replay-note");

@@ -1,14 +1,15 @@
 // The teacher's list of decks: she adds, shows and deletes them.
 
-import * as schema from "../../client/src/classroom";
-import { byId, h } from "../shared/dom";
-import { updateKeyed } from "../shared/keyed";
-import { offer } from "./choice-dialog";
-import type { LessonContext } from "./context";
+import * as schema from "../../../client/src/classroom";
+import { byId, h } from "../../shared/dom";
+import { updateKeyed } from "../../shared/keyed";
+import { offer } from "../choice-dialog";
+import type { LessonContext } from "../context";
 import { addDeck, type Deck, deleteDeck, listDecks } from "./decks";
-import { dialogById } from "./dialog";
+import { dialogById } from "../dialog";
+import { failureText } from "../failure";
 import { FileProblem, renderSlides } from "./render-slides";
-import { t } from "./text";
+import { t } from "../text";
 
 const MAX_TITLE = 200;
 
@@ -38,7 +39,7 @@ export class DeckDialog {
   private async attempt(work: () => Promise<void>): Promise<void> {
     this.problem.textContent = "";
     await work().catch((error: Error) => {
-      this.problem.textContent = error instanceof FileProblem ? error.message : t("notDone", error.message);
+      this.problem.textContent = error instanceof FileProblem ? error.message : failureText(error);
       if (!this.dialog.open) this.dialog.showModal();
     });
   }
@@ -62,11 +63,13 @@ export class DeckDialog {
   /** Without a deck: the blank pages. */
   private show(deck?: Deck): void {
     const now = schema.pageOf(this.lesson.state);
-    if (now) this.left.set(schema.slideOf(now) ? now.deck ?? "" : "", now);
-    const first = deck ? { page: 1, pages: deck.pages, deck: deck.id, title: deck.title } : { page: 1 };
+    if (now) this.left.set(schema.slideOf(now) ? now.deck ?? "" : "", { ...now, hidden: undefined });
+    const first = deck ? { page: 1, pages: deck.pages, deck: deck.id, title: deck.title } : this.firstBlank();
     void this.lesson.publish(schema.turnTo(this.left.get(deck?.id ?? "") ?? first));
     this.dialog.close();
   }
+
+  private firstBlank(): schema.Page { return { page: 1, pages: this.lesson.shown.lastWritten }; }
 
   private async add(): Promise<void> {
     const files = [...this.input.files ?? []].sort((a, b) => a.name.localeCompare(b.name, undefined, { numeric: true }));
@@ -90,7 +93,7 @@ export class DeckDialog {
 
   private async delete({ id }: Deck): Promise<void> {
     await deleteDeck(this.lesson.edge, this.lesson.room, id);
-    if (schema.pageOf(this.lesson.state)?.deck === id) void this.lesson.publish(schema.turnTo(this.left.get("") ?? { page: 1 }));
+    if (schema.pageOf(this.lesson.state)?.deck === id) void this.lesson.publish(schema.turnTo(this.left.get("") ?? this.firstBlank()));
     await this.refresh();
   }
 }

@@ -1,6 +1,6 @@
 // Loads the slide that is shown, and then those around it, so that a turn needs no network.
 
-import { after } from "../../client/src/timers";
+import { after } from "../../../client/src/timers";
 
 const RETRY_MS = 2_000;
 
@@ -12,7 +12,11 @@ export class SlideLoader {
   /** Selects the edge. */
   private failures = 0;
 
-  constructor(private readonly fetch: (slide: string, failures: number, signal: AbortSignal) => Promise<Blob>, private readonly changed: () => void) {}
+  constructor(
+    private readonly fetch: (slide: string, failures: number, signal: AbortSignal) => Promise<Blob>,
+    private readonly changed: () => void,
+    private readonly options: ImageBitmapOptions = {},
+  ) {}
 
   /** Undefined while it is being loaded; null if that has failed. */
   get(slide: string): ImageBitmap | null | undefined { return this.images.get(slide); }
@@ -42,7 +46,7 @@ export class SlideLoader {
     const request = new AbortController();
     this.loading = { slide, request };
     try {
-      this.images.set(slide, await createImageBitmap(await this.fetch(slide, this.failures, request.signal)));
+      this.images.set(slide, await createImageBitmap(await this.fetch(slide, this.failures, request.signal), this.options));
     } catch {
       if (!request.signal.aborted) this.retry(slide);
     }

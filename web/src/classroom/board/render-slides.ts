@@ -1,14 +1,14 @@
 // Makes slides of the files that a teacher has chosen. Edges get only images that this browser has encoded.
 
 import type { PDFDocumentLoadingTask, PDFPageProxy } from "pdfjs-dist";
-import { loadPdfScript } from "./hls-script";
-import { t } from "./text";
+import { loadPdfScript } from "../hls-script";
+import { t } from "../text";
+import { MAX_SLIDES } from "./decks";
 
-/** The edges' limits of a deck. */
-const MAX_PAGES = 500;
+/** The edges' limit of a deck. */
 const MAX_MB = 100;
-/** A slide fits into this, the board of a large screen. A portrait page is as high as that is wide. */
-const [WIDTH, HEIGHT] = [1600, 1200];
+/** A slide fits into this, the board of a large screen. A portrait page stays sharp when it is fitted to the width. */
+const [WIDTH, HEIGHT] = [1600, 1800];
 /** The quality is lowered until a page has at most this size. */
 const TARGET_BYTES = 150_000;
 const QUALITIES = [0.85, 0.65, 0.4];
@@ -25,7 +25,7 @@ export async function renderSlides(files: readonly File[], edges: readonly strin
     progress(pages.length);
   };
   for (const file of files) {
-    const admit = (count: number) => { if (pages.length + count > MAX_PAGES) throw new FileProblem(t("slides.tooMany", file.name, MAX_PAGES)); };
+    const admit = (count: number) => { if (pages.length + count > MAX_SLIDES) throw new FileProblem(t("slides.tooMany", file.name, MAX_SLIDES)); };
     if (file.size > MAX_MB * 1e6) throw new FileProblem(t("slides.tooLarge", file.name, MAX_MB));
     // The header may follow some other bytes, and the name may be anything.
     if (!(await file.slice(0, 1024).text()).includes("%PDF-")) {

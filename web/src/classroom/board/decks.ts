@@ -1,11 +1,14 @@
 // A room's slides at an edge.
 
-import { throwIfAborted } from "../../client/src/abort";
-import { after } from "../../client/src/timers";
-import { withToken } from "./api";
+import { throwIfAborted } from "../../../client/src/abort";
+import { LongspanError } from "../../../client/src/error";
+import { after } from "../../../client/src/timers";
+import { withToken } from "../api";
 
 export interface Deck { id: string; title: string; pages: number }
 
+/** The edges' limit of a deck. */
+export const MAX_SLIDES = 500;
 /** A download that receives nothing for this long has failed. */
 const STALL_MS = 10_000;
 /** On a slow link a whole slide would fill the queue, and delay the audio by seconds. This many bytes take 0.15 s at 150 kbit/s. */
@@ -19,9 +22,10 @@ const urlOf = (edge: string, room: string, rest = "") => withToken(`${edge}/room
 
 function failure(status: number, body: string): Error {
   try {
-    return new Error(String((JSON.parse(body) as { message: string }).message));
+    const { error, message } = JSON.parse(body) as { error: string; message: string };
+    return new LongspanError(error, message);
   } catch {
-    return new Error(`HTTP ${status}`);
+    return new LongspanError(status === 413 ? "too_long" : "unavailable", `HTTP ${status}`);
   }
 }
 
