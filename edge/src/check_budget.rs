@@ -117,7 +117,7 @@ mod tests {
         let (mut budget, now) = (CheckBudget::default(), Instant::now());
         let tenancy = Tenancy {
             tenants: vec!["greedy".into(), "modest".into()],
-            can_evict: false,
+            ..Tenancy::default()
         };
         let mut check = |tenant: &str, room: u32| {
             let room = RoomName {

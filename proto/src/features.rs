@@ -195,6 +195,20 @@ pub const LIVEKIT_APPS: Feature = Feature {
     concerns_relays: true,
 };
 
+/// Strokes and the controls of a class have their own budgets of a room's state, and erasure covers all keys of the classroom.
+pub const CLASSROOM_STATE: Feature = Feature {
+    bit: 1 << 26,
+    name: "classroom_state",
+    concerns_relays: true,
+};
+
+/// Decks of slides move between stores.
+pub const DECK_MOVES: Feature = Feature {
+    bit: 1 << 27,
+    name: "deck_moves",
+    concerns_relays: false,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -223,6 +237,8 @@ pub const SUPPORTED: &[Feature] = &[
     AUTONOMY,
     LATE_VISITS,
     LIVEKIT_APPS,
+    CLASSROOM_STATE,
+    DECK_MOVES,
 ];
 
 /// The bits that this release announces in a link's hello.
@@ -266,6 +282,7 @@ mod tests {
         ("0.5", 0xff_ffff, 0xf),
         ("0.6", 0x1ff_ffff, 0xf),
         ("0.7", 0x3ff_ffff, 0xf),
+        ("0.8", 0xfff_ffff, 0xf),
     ];
 
     #[test]

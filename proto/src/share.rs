@@ -125,7 +125,7 @@ mod tests {
     fn tenancy(tenants: &[&str]) -> Tenancy {
         Tenancy {
             tenants: tenants.iter().map(|&name| name.to_owned()).collect(),
-            can_evict: false,
+            ..Tenancy::default()
         }
     }
 

@@ -154,8 +154,10 @@ mod tests {
     fn slots_count_for_their_tenant_until_they_are_dropped() {
         let pools = Pools::default();
         let (pool, tenants) = (pools.add("seats", 10), vec!["a".into(), "b".into()]);
-        let can_evict = false;
-        pools.set_tenancy(Tenancy { tenants, can_evict });
+        pools.set_tenancy(Tenancy {
+            tenants,
+            ..Tenancy::default()
+        });
         let greedy: Vec<_> = std::iter::from_fn(|| pool.take("a")).collect();
         let late = pool.take(UNKNOWN).unwrap();
         assert_eq!((greedy.len(), late.assign("a")), (8, false));

@@ -32,6 +32,7 @@ mod queries;
 mod refusal;
 mod room;
 pub mod room_transfer;
+mod rules;
 mod service;
 mod shares;
 pub mod state_machine;
@@ -48,9 +49,9 @@ use self::{
     host::handle::HostHandle,
 };
 pub use self::{
-    limits::Limits,
+    limits::{Limits, Rules},
     refusal::Refusal,
-    room::{Accepted, Retention, Room, Snapshot, is_placeholder},
+    room::{Accepted, Retention, Room, Snapshot, is_placeholder, sheet_of},
 };
 
 /// The file in a relay's data directory that stores the room log. A relay without it joins its groups as a new member.

@@ -1,10 +1,19 @@
 use std::time::Duration;
 
+/// How a command is applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rules {
+    /// All keys share the limits of the room and the member. Every release has these rules.
+    Basic,
+    /// Strokes and the controls of a class have budgets, and an erasure covers all mentions of a member.
+    Classroom,
+}
+
 /// Limits of a placement group. They are part of its replicated state, so they are fixed when the group is created.
 /// A refusal names the limit that was reached.
 ///
 /// The codec bounds a single message (body 16 KB, key 128 bytes, topic 64, member 256). The largest room takes
-/// `state_bytes` + `history_bytes` + `sessions` × 6 KB.
+/// 4 × `state_bytes` (with strokes and reserves) + `history_bytes` + `sessions` × 6 KB.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
     /// Rooms. Further ones are refused.

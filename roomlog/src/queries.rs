@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use crate::{
-    Room,
+    Room, Rules,
     host::handle::{HostHandle, HostRequest},
     state_machine::{Command, MAX_ERASURE, RoomLocation, StateMachine},
 };
@@ -38,6 +38,7 @@ const SESSION_MS: u64 = 300_000;
 
 const NOT_LEADER: &str = "it is not the leader of the room's placement group";
 const BUSY: &str = "the tenant has its share of the relay's concurrent queries";
+const LEFT: &str = "earlier data is still arriving, or a relay lacks the feature classroom_state";
 const MOVED: &str = "the room is being moved";
 
 struct Queries {
@@ -176,7 +177,10 @@ impl Queries {
         let check = async || {
             let erasure = erasure.clone();
             let read = move |state: &StateMachine| {
-                (state.erasable(&erasure), state.is_transferring(&erasure))
+                (
+                    state.erasable(&erasure, Rules::Classroom),
+                    state.is_transferring(&erasure),
+                )
             };
             self.inspect(group, read).await
         };
@@ -190,7 +194,7 @@ impl Queries {
         }
         match check().await? {
             (_, true) => Err(MOVED.into()),
-            (left, _) if left.items > 0 => Err("earlier data is still arriving".into()),
+            (left, _) if left.items > 0 => Err(LEFT.into()),
             _ => Ok(GroupReply {
                 erased: Some(erased),
                 ..GroupReply::default()

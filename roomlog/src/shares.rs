@@ -66,6 +66,17 @@ impl Shares {
         }
     }
 
+    /// Whether the strokes of a tenant's rooms may exceed the general limits. They leave a quarter of its share for the rest.
+    pub fn has_space_for_strokes(&self, state: &StateMachine, tenant: &str) -> bool {
+        let limit = state.limits().log_bytes / 4 * 3;
+        self.bytes.admits(limit, tenant, &self.tenancy)
+    }
+
+    /// What the controllers had announced at the last count.
+    pub fn tenancy(&self) -> &Tenancy {
+        &self.tenancy
+    }
+
     /// `grows`: the command needs memory, of which `kept` bytes do not give way.
     fn take(
         &mut self,

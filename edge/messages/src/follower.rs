@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use crate::{
     hub::Hub,
     view::{Cursor, Next},
-    wire::{Event, HistoryEntry, StateEntry},
+    wire::{Event, HistoryEntry, StateEntry, entries},
 };
 
 /// A batch has at most this many messages, and about this many bytes.
@@ -80,7 +80,7 @@ impl Follower {
         self.hub.view(|view| Snapshot {
             seq: view.seq(),
             at: view.newest_at(),
-            state: view.state(usize::MAX).into_iter().flatten().collect(),
+            state: entries(&view.state(usize::MAX).concat()),
             history: view.history(HISTORY_BYTES),
         })
     }

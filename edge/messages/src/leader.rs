@@ -17,7 +17,7 @@ use longspan_roomlog::{Snapshot, position};
 
 use super::view::LogId;
 
-/// Time limit for receiving a room's state.
+/// Time limit for each part of a room's state. All of it may take longer on a slow path.
 const STATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time limit for a relay of the placement group to say whether it leads, before the next one is
@@ -25,7 +25,7 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// its own, up to [`STATE_TIMEOUT`].
 const LEAD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Messages in a state, keys and history together: twice what a leader holds by default.
+/// Messages in a state, keys and history together: more than a leader holds by default.
 const MAX_STATE: usize = 32 << 10;
 
 /// An ephemeral message older than this is dropped on the way.
@@ -193,8 +193,7 @@ impl Leader {
         let node = self.node.clone();
         let (call, leader) = Leader::call(handle, room, Verb::State, node, self.group).await?;
         let log = leader.log_id();
-        let read = tokio::time::timeout(STATE_TIMEOUT, read_state(call)).await;
-        Ok((log, read.map_err(|_| LeaderError::Timeout(STATE_TIMEOUT))??))
+        Ok((log, read_state(call).await?))
     }
 
     /// Subscribes to the room's ordered messages after `seq`.
@@ -234,9 +233,9 @@ async fn read_state(mut call: Call) -> Result<Snapshot, LeaderError> {
     let invalid = |e: longspan_proto::wire::Error| LeaderError::Protocol(e.to_string());
     let mut snapshot = Snapshot::default();
     loop {
-        let body = call
-            .recv()
-            .await?
+        let body = tokio::time::timeout(STATE_TIMEOUT, call.recv())
+            .await
+            .map_err(|_| LeaderError::Timeout(STATE_TIMEOUT))??
             .ok_or_else(|| LeaderError::Protocol("the snapshot is truncated".into()))?;
         match Leadership::decode(body.clone()).map_err(invalid)? {
             Some(Leadership::NotLeading { node }) => return Err(LeaderError::NotLeading(node)),

@@ -5,11 +5,12 @@
 //! [`Member::handle_timeout`] at [`Member::poll_timeout`]. Perform the returned [`Action`]s in
 //! order.
 
+mod backlog;
 mod limits;
 
 use std::sync::Arc;
 
-use longspan_access::grants::{self, Grants};
+use longspan_access::grants::{self, Forbidden};
 use longspan_proto::{
     ids::{RoomName, SessionId},
     time::Time,
@@ -22,11 +23,13 @@ use longspan_rooms::metrics::rejected;
 
 use super::{
     goaway::GoAway,
+    permissions::Permissions,
     rate::Rate,
     view::{Batch, Cursor, Next, View},
     wire::{self, Body, Incoming, Invalid, Outgoing, Publish, Resume},
 };
 
+use self::backlog::Backlog;
 pub use self::limits::Limits;
 
 /// Most messages in one batch, ordered and ephemeral ones together.
@@ -43,6 +46,8 @@ const HISTORY_BYTES: usize = 32 << 10;
 pub enum Action {
     /// Send this message to the member.
     Send(Outgoing),
+    /// Send this part of the state to the member.
+    SendState(wire::StatePart),
     /// Send these messages of the room to the member.
     Deliver(Batch),
     /// Send a request to the leader of the room's log.
@@ -77,13 +82,15 @@ pub const CLOSE_AWAY: u16 = 1001;
 pub struct Member {
     name: Arc<str>,
     room: RoomName,
-    grants: Grants,
+    permissions: Permissions,
     /// The `name` in its token.
     display_name: Option<Box<str>>,
     /// It may publish nothing, whatever its grants.
     is_muted: bool,
     limits: Limits,
     phase: Phase,
+    /// What the member gets before the messages at its cursor.
+    backlog: Backlog,
     connected_at: Time,
     last_received: Time,
     last_ping: Time,
@@ -95,6 +102,8 @@ pub struct Member {
     skips: bool,
     /// See [`Member::with_history`].
     history: bool,
+    /// The highest message number that the leader has acknowledged.
+    acknowledged: u64,
     /// The highest message number that was forwarded to the leader.
     last_forwarded: u64,
     /// Numbers after it that this edge refused: the first and the last.
@@ -123,8 +132,6 @@ struct Hello {
     session: SessionId,
     resume: Option<Resume>,
     since: Time,
-    /// The highest number of the session that the leader holds.
-    acknowledged: u64,
     /// The member was told that the room is not available yet.
     is_reported: bool,
 }
@@ -149,15 +156,16 @@ impl Member {
         limits: Limits,
         room: RoomName,
         name: Arc<str>,
-        grants: Grants,
+        permissions: Permissions,
     ) -> Member {
         Member {
             name,
             room,
-            grants,
+            permissions,
             is_muted: false,
             display_name: None,
             phase: Phase::New,
+            backlog: Backlog::default(),
             connected_at: now,
             last_received: now,
             last_ping: now,
@@ -167,6 +175,7 @@ impl Member {
             gaps: Vec::new(),
             skips: false,
             history: false,
+            acknowledged: 0,
             last_forwarded: 0,
             refused_range: None,
             before_last: (0, None),
@@ -211,10 +220,10 @@ impl Member {
         matches!(self.phase, Phase::Joined { .. }).then_some(&self.name)
     }
 
-    /// The member's position in the room, once it has joined.
+    /// The member's position in the room, once it has joined and got everything before it.
     pub fn cursor(&self) -> Option<Cursor> {
         match &self.phase {
-            Phase::Joined { cursor, .. } => Some(*cursor),
+            Phase::Joined { cursor, .. } if self.backlog.is_empty() => Some(*cursor),
             _ => None,
         }
     }
@@ -232,14 +241,19 @@ impl Member {
     }
 
     /// Handles a message of the member.
-    pub fn receive(&mut self, now: Time, message: Result<Incoming, Invalid>) -> Vec<Action> {
+    pub fn receive(
+        &mut self,
+        now: Time,
+        message: Result<Incoming, Invalid>,
+        view: &View,
+    ) -> Vec<Action> {
         self.last_received = now;
         match message {
             Err(invalid) => self.refuse(invalid.n, invalid.slug, invalid.message, invalid.limit),
             Ok(Incoming::Ping) if self.rate.allows(now) => vec![Action::Send(Outgoing::Pong)],
             Ok(Incoming::Ping) => self.rate_limited(None),
             Ok(Incoming::Hello { session, resume }) => self.hello(now, session, resume),
-            Ok(Incoming::Publish(publish)) => self.publish(now, publish),
+            Ok(Incoming::Publish(publish)) => self.publish(now, publish, view),
         }
     }
 
@@ -256,7 +270,6 @@ impl Member {
             session,
             resume,
             since: now,
-            acknowledged: 0,
             is_reported: false,
         };
         if hello.resume.is_none() {
@@ -272,18 +285,13 @@ impl Member {
         }]
     }
 
-    fn publish(&mut self, now: Time, mut publish: Publish) -> Vec<Action> {
+    fn publish(&mut self, now: Time, mut publish: Publish, view: &View) -> Vec<Action> {
         let n = publish.n;
         let Phase::Joined { session, .. } = self.phase else {
             let why = "send hello and wait for the welcome first".into();
             return self.refuse(None, "not_joined", why, None);
         };
         let key = publish.key.as_deref();
-        let grants = if self.is_muted {
-            &Grants::Nothing
-        } else {
-            &self.grants
-        };
         if publish.topic == grants::NAME
             || key.is_some_and(|key| key.split('/').next() == Some(grants::NAME))
         {
@@ -295,7 +303,7 @@ impl Member {
                 return self.refuse(Some(n), "forbidden_key", why, None);
             };
             publish.body = body.to_bytes();
-        } else if let Err(forbidden) = grants.check(publish.class, &publish.topic, key) {
+        } else if let Err(forbidden) = self.check(session, &publish, view) {
             return self.refuse(Some(n), forbidden.slug(), forbidden.to_string(), None);
         }
         if !self.rate.allows(now) {
@@ -327,6 +335,17 @@ impl Member {
                 body: publish.body,
             })),
         }])
+    }
+
+    fn check(&self, session: SessionId, publish: &Publish, view: &View) -> Result<(), Forbidden> {
+        let is_committed =
+            || publish.n <= self.acknowledged || view.has_reached(session, publish.n);
+        match self.is_muted {
+            true => Err(Forbidden::Everything),
+            false => self
+                .permissions
+                .check(&self.name, publish, view, is_committed),
+        }
     }
 
     /// Gives up the numbers below `n` that were refused here. The leader has to know before it gets
@@ -402,6 +421,7 @@ impl Member {
             Answer::Acked { n, seq, .. } => {
                 self.answered();
                 self.errors = 0;
+                self.acknowledged = self.acknowledged.max(n);
                 Outgoing::Ack {
                     n,
                     seq: (seq > 0).then_some(seq),
@@ -490,8 +510,8 @@ impl Member {
     }
 
     fn resume_from(&mut self, n: u64) {
-        if let Phase::Resuming(hello) = &mut self.phase {
-            hello.acknowledged = n;
+        if let Phase::Resuming(hello) = &self.phase {
+            self.acknowledged = n;
             self.last_forwarded = n;
             self.phase = Phase::Joining(hello.clone());
         }
@@ -521,6 +541,10 @@ impl Member {
                         .into(),
                     limit: None,
                 })]
+            }
+            Phase::Joined { cursor, .. } if !self.backlog.is_empty() => {
+                self.backlog.follow(view, cursor);
+                Vec::from_iter(self.backlog.pop())
             }
             Phase::Joined { cursor, .. } => match next_batch(view, cursor) {
                 Next::Nothing => Vec::new(),
@@ -558,12 +582,12 @@ impl Member {
         let history = (self.history && hello.resume.is_none()).then(|| view.history(HISTORY_BYTES));
         let seq = hello.resume.map_or(view.seq(), |resume| resume.seq);
         let mut parts = state.into_iter();
-        let first = parts.next();
+        let first = parts.next().map(|keys| wire::entries(&keys));
         let welcome = Outgoing::Welcome {
             member: self.name.clone(),
-            log: log.clone(),
+            log,
             seq,
-            n: hello.acknowledged,
+            n: self.acknowledged,
             state: first,
             more: parts.len() > 0,
             history,
@@ -575,7 +599,7 @@ impl Member {
             },
         };
         actions.push(Action::Send(welcome));
-        push_state(&mut actions, &log, view.seq(), parts);
+        self.backlog = Backlog::of(view, parts);
         actions
     }
 
@@ -594,28 +618,24 @@ impl Member {
                 self.close(CLOSE_POLICY, "too_slow", message),
             ];
         }
+        self.backlog = Backlog::of(view, view.state(STATE_BYTES).into_iter());
         let log = view.log_name();
         let mut actions = vec![
             Action::CountGap,
-            Action::Send(Outgoing::Gap {
-                from,
-                to,
-                log: log.clone(),
-            }),
+            Action::Send(Outgoing::Gap { from, to, log }),
         ];
-        push_state(
-            &mut actions,
-            &log,
-            view.seq(),
-            view.state(STATE_BYTES).into_iter(),
-        );
+        actions.extend(self.backlog.pop());
         actions
     }
 
     /// The application's message for this member only. It is dropped before the welcome.
-    pub fn direct(&self, event: Arc<wire::Event>) -> Vec<Action> {
+    pub fn direct(&mut self, event: Arc<wire::Event>) -> Vec<Action> {
         let (events, skipped) = (vec![event], 0);
         match self.phase {
+            Phase::Joined { .. } if !self.backlog.is_empty() => {
+                self.backlog.push(Batch { events, skipped });
+                Vec::new()
+            }
             Phase::Joined { .. } => vec![Action::Deliver(Batch { events, skipped })],
             _ => Vec::new(),
         }
@@ -674,20 +694,4 @@ impl Member {
 /// The next batch at `cursor`.
 pub(super) fn next_batch(view: &View, cursor: &mut Cursor) -> Next {
     view.next(cursor, BATCH, BATCH_BYTES)
-}
-
-fn push_state(
-    actions: &mut Vec<Action>,
-    log: &str,
-    seq: u64,
-    mut parts: impl ExactSizeIterator<Item = std::collections::BTreeMap<String, wire::StateEntry>>,
-) {
-    while let Some(state) = parts.next() {
-        actions.push(Action::Send(Outgoing::State {
-            log: log.to_owned(),
-            seq,
-            state,
-            more: parts.len() > 0,
-        }));
-    }
 }

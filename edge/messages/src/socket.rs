@@ -176,7 +176,8 @@ impl Connection<'_> {
             Some(Err(error)) => return Err(self.read_failed(error).await),
         };
         self.member.set_muted(!self.rights.get().messages);
-        Ok(self.member.receive(now, message))
+        let hub = &self.membership.hub;
+        Ok(hub.view(|view| self.member.receive(now, message, view)))
     }
 
     async fn perform(&mut self, actions: Vec<Action>) -> Result<(), Disconnected> {
@@ -184,6 +185,7 @@ impl Connection<'_> {
         while let Some(action) = actions.pop_front() {
             match action {
                 Action::Send(message) => self.send_message(message.encode(self.encoding)).await?,
+                Action::SendState(part) => self.send_message(part.encode(self.encoding)).await?,
                 Action::Deliver(batch) => {
                     let encoded = wire::encode_batch(self.encoding, &batch.events, batch.skipped);
                     self.send_message(encoded).await?;

@@ -1,6 +1,10 @@
 //! Tests of [`Member`]: messages in, actions out.
 
-use longspan_access::grants::Grants;
+mod permissions;
+
+mod loading;
+
+use longspan_access::{auth::Access, grants::Grants};
 use longspan_proto::{
     ids::{Room, RoomName, SessionId, Tenant},
     time::Time,
@@ -15,6 +19,7 @@ use serde_json::{Value, json};
 use super::{
     goaway::GoAway,
     member::{Action, Limits, Member},
+    permissions::Permissions,
     view::{self, LogId, View},
     wire::{self, Encoding},
 };
@@ -26,6 +31,13 @@ fn room() -> RoomName {
     RoomName {
         tenant: Tenant::default_tenant(),
         room: Room::new("math").unwrap(),
+    }
+}
+
+fn anna(grants: Grants) -> Access {
+    Access {
+        grants,
+        ..Access::without_grants(room(), "anna".into(), None)
     }
 }
 
@@ -43,7 +55,13 @@ impl Fixture {
         view.load(LOG, Snapshot::default());
         Fixture {
             now,
-            member: Member::new(now, limits, room(), "anna".into(), grants),
+            member: Member::new(
+                now,
+                limits,
+                room(),
+                "anna".into(),
+                Permissions::of(&anna(grants)),
+            ),
             view,
         }
     }
@@ -57,7 +75,7 @@ impl Fixture {
 
     fn receive(&mut self, message: Value) -> Vec<Value> {
         let message = wire::decode(Encoding::Json, message.to_string().as_bytes());
-        as_json(self.member.receive(self.now, message))
+        as_json(self.member.receive(self.now, message, &self.view))
     }
 
     fn publish(&mut self, n: u64) -> Vec<Value> {
@@ -85,6 +103,9 @@ fn as_json(actions: Vec<Action>) -> Vec<Value> {
         match action {
             Action::Send(message) => {
                 as_json.push(serde_json::from_slice(&message.encode(Encoding::Json)).unwrap());
+            }
+            Action::SendState(part) => {
+                as_json.push(serde_json::from_slice(&part.encode(Encoding::Json)).unwrap());
             }
             Action::Deliver(batch) => {
                 let written = wire::encode_batch(Encoding::Json, &batch.events, batch.skipped);

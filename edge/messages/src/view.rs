@@ -9,11 +9,14 @@ use std::{
     sync::Arc,
 };
 
-use longspan_proto::wire::{
-    envelope::{Class, Envelope},
-    roster,
+use longspan_proto::{
+    ids::SessionId,
+    wire::{
+        envelope::{Class, Envelope},
+        roster,
+    },
 };
-use longspan_roomlog::{Retention, Snapshot, is_placeholder};
+use longspan_roomlog::{Retention, Snapshot, is_placeholder, sheet_of};
 
 use super::wire::{Event, HistoryEntry, StateEntry};
 
@@ -21,6 +24,13 @@ use super::wire::{Event, HistoryEntry, StateEntry};
 #[derive(serde::Deserialize)]
 struct PresenceSummary {
     count: u64,
+}
+
+/// The fields that are read of `board/page`.
+#[derive(serde::Deserialize)]
+struct BoardPage {
+    page: u64,
+    deck: Option<String>,
 }
 
 /// Limits of each room.
@@ -183,6 +193,12 @@ impl View {
     /// The value of a key.
     pub fn get(&self, key: &str) -> Option<StateEntry> {
         Some(self.keys.get(key)?.message().into())
+    }
+
+    /// Whether the recent messages include a session's message `n`, or a later one.
+    pub fn has_reached(&self, session: SessionId, n: u64) -> bool {
+        let mut messages = self.events.iter().map(|event| event.message());
+        messages.any(|message| message.session == session && message.n >= n)
     }
 
     /// Sets how many missed messages a resuming member may get.
@@ -369,7 +385,7 @@ impl View {
             *cursor = self.latest().skipping(cursor.skips);
             return gap;
         }
-        let lags = cursor.skips && self.seq.saturating_sub(cursor.seq) > messages as u64;
+        let lags = cursor.skips && self.lag(*cursor) > messages as u64;
         let (mut taken, mut skipped) = (Vec::new(), 0);
         let mut size = 0;
         // A cursor may be ahead of the view, if the member comes from an edge that is.
@@ -450,23 +466,36 @@ impl View {
         history
     }
 
-    /// The current state in parts of about `bytes`, at least one.
-    pub fn state(&self, bytes: usize) -> Vec<BTreeMap<String, StateEntry>> {
-        let mut parts = vec![BTreeMap::new()];
-        let mut size = 0;
-        for (key, event) in &self.keys {
+    /// The current state in parts of about `bytes`, at least one. Strokes come last, beginning with those of the current sheet.
+    pub fn state(&self, bytes: usize) -> Vec<Vec<Arc<Event>>> {
+        let current = self.sheet().unwrap_or_else(|| "1".into());
+        let mut keys = Vec::from_iter(&self.keys);
+        keys.sort_by_cached_key(|(key, _)| sheet_of(key).map(|sheet| sheet != current));
+        let (mut parts, mut part, mut size) = (Vec::new(), Vec::new(), 0);
+        for (key, event) in keys {
             let message = event.message();
             let cost = 96 + 2 * key.len() + message.from.len() + message.body.len();
             if size > 0 && size + cost > bytes {
-                parts.push(BTreeMap::new());
+                parts.push(std::mem::take(&mut part));
                 size = 0;
             }
             size += cost;
-            if let Some(part) = parts.last_mut() {
-                part.insert(key.clone(), StateEntry::from(message));
-            }
+            part.push(event.clone());
         }
+        parts.push(part);
         parts
+    }
+
+    /// The sheet that the whiteboard shows (docs/developer/classroom.md).
+    fn sheet(&self) -> Option<String> {
+        let body = &self.keys.get("board/page")?.message().body;
+        let BoardPage { page, deck } = ciborium::from_reader(&body[..]).ok()?;
+        Some(deck.map_or_else(|| page.to_string(), |deck| format!("{deck}.{page}")))
+    }
+
+    /// How many ordered messages follow a cursor.
+    pub fn lag(&self, cursor: Cursor) -> u64 {
+        self.seq.saturating_sub(cursor.seq)
     }
 }
 

@@ -166,7 +166,7 @@ impl RaftMember {
                 Ok(entry) => entry,
                 Err(error) => return self.halt(format!("cannot decode entry {index}: {error}")),
             };
-            if matches!(&entry.command, Command::Erase(erasure) if !erasure.only_messages) {
+            if matches!(entry.command.inner(), Command::Erase(erasure) if !erasure.only_messages) {
                 let earliest = (now + PURGE_DELAY).max(self.next_purge);
                 let due = self.purge.map_or(earliest, |(_, due)| due);
                 self.purge = Some((index, due));

@@ -9,9 +9,11 @@ use std::{
 use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{GroupStatus, LimitUse, journal_change::Change},
+    features::CLASSROOM_STATE,
     ids::{Generation, RoomName, SessionId},
     time::Time,
     wire::{
+        Role,
         envelope::{Class, Envelope},
         room::Answer,
         transfer::LogId,
@@ -29,6 +31,7 @@ use super::{
         policy::Policies,
         room::check_format,
         room_transfer::TransferManager,
+        rules::RuleChooser,
         shares::Shares,
         state_machine::{Command, RoomLocation, StateMachine},
         tracks::RoomTracks,
@@ -80,6 +83,7 @@ pub(super) struct Replica {
     last_published: Option<(SessionId, u64)>,
     heartbeats: EdgeHeartbeats,
     shares: Shares,
+    rules: RuleChooser,
 }
 
 impl Replica {
@@ -121,6 +125,7 @@ impl Replica {
             last_published: None,
             heartbeats: EdgeHeartbeats::default(),
             shares: Shares::default(),
+            rules: RuleChooser::default(),
         }
     }
 
@@ -268,6 +273,7 @@ impl Replica {
             generation,
         });
         self.pending.clear();
+        self.rules = RuleChooser::default();
     }
 
     /// Sets the reason that is reported for a member that does not run.
@@ -407,6 +413,10 @@ impl Replica {
         if let Some(Err(refusal)) = state_machine.map(|state| self.shares.admit(state, &command)) {
             return self.completed(token, Ok(Some(refusal)));
         }
+        let command = match state_machine {
+            Some(state) => self.rules.choose(state, &self.shares, token, command),
+            None => command,
+        };
         let input = Input::Propose {
             token,
             command,
@@ -470,7 +480,12 @@ impl Replica {
         let Some(member) = &self.member else {
             return false;
         };
-        self.shares = Shares::count(member.state_machine(), self.node.pools().tenancy());
+        let mut tenancy = self.node.pools().tenancy();
+        // A new leader of the controllers does not always withdraw what the former one announced.
+        let directory = self.node.directory().borrow().clone();
+        let mut relays = directory.nodes.values().filter(|it| it.role == Role::Relay);
+        tenancy.has_classroom_state &= relays.all(|it| CLASSROOM_STATE.is_in(it.features));
+        self.shares = Shares::count(member.state_machine(), tenancy);
         let due = match member.is_ready_leader() {
             true => self.shares.shed(member.state_machine()),
             false => Vec::new(),
@@ -528,6 +543,7 @@ impl Replica {
     }
 
     fn completed(&mut self, token: u64, result: CommandResult) {
+        self.rules.completed(token);
         if let Ok(Some(Answer::Acked { session, n, .. })) = result
             && self.last_published != Some((session, n))
         {

@@ -4,7 +4,8 @@ use bytes::{Bytes, BytesMut};
 use longspan_proto::wire::{Error, Reader, Writer, envelope::Envelope, room::MAX_ENVELOPE};
 
 use super::{
-    Limits, Retention, Room,
+    Limits, Retention, Room, Rules,
+    budget::EXTRA_KEYS,
     presence::{MAX_LISTED, Presence},
     sessions::Sessions,
 };
@@ -34,14 +35,12 @@ impl Room {
     }
 
     /// Reads the encoding of a room within these limits.
-    pub fn decode(limits: &Limits, bytes: Bytes) -> Result<Room, Error> {
+    pub fn decode(limits: &Limits, rules: Rules, bytes: Bytes) -> Result<Room, Error> {
         let mut r = Reader::new(bytes);
         let mut room = Room::new(limits.clone(), r.varint("seq")?);
         room.time = r.varint("at")?;
         room.retention = Retention::decode(&mut r)?.clamp(limits);
-        // Keys of presence do not count towards the limit.
-        let keys = limits.keys + MAX_LISTED + 1;
-        for _ in 0..r.varint_up_to("keys", keys as u64)? {
+        for _ in 0..r.varint_up_to("keys", max_keys(limits, rules))? {
             room.keyed_state.restore(get_message(&mut r)?);
         }
         for _ in 0..r.varint_up_to("history", limits.history_messages as u64)? {
@@ -54,6 +53,23 @@ impl Room {
         room.trailer = r.rest();
         Ok(room)
     }
+
+    /// Whether the encoding that begins here has more keys than the basic rules allow.
+    pub(crate) fn is_large(limits: &Limits, r: &mut Reader) -> Result<bool, Error> {
+        r.varint("seq")?;
+        r.varint("at")?;
+        Retention::decode(r)?;
+        Ok(r.varint("keys")? > max_keys(limits, Rules::Basic))
+    }
+}
+
+fn max_keys(limits: &Limits, rules: Rules) -> u64 {
+    let extra = match rules {
+        Rules::Basic => 0,
+        Rules::Classroom => EXTRA_KEYS,
+    };
+    // Keys of presence do not count towards the limit.
+    limits.keys.saturating_add(extra + MAX_LISTED + 1) as u64
 }
 
 impl Retention {

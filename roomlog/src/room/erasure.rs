@@ -10,7 +10,7 @@ use longspan_proto::{
     wire::{envelope::Envelope, roster::TOPIC},
 };
 
-use super::{Change, Room, presence};
+use super::{Change, Room, Rules, mentions::Mentions, presence};
 
 /// A placeholder deletes the presence of the empty name, which no member has. So any reader can apply it.
 const PLACEHOLDER_KEY: &str = "presence/";
@@ -25,17 +25,29 @@ pub fn is_placeholder(message: &Envelope) -> bool {
 
 impl Room {
     /// The number of keys and retained messages that an erasure would erase.
-    pub(crate) fn erasable(&self, erasure: &Erasure) -> usize {
-        let history = self.history.iter();
-        let history = history.filter(|message| is_erased(erasure, message));
-        self.erasable_keys(erasure).count() + history.count()
+    pub(crate) fn erasable(&self, erasure: &Erasure, rules: Rules) -> usize {
+        let messages = self.erasable_keys().chain(self.history.iter());
+        messages.filter_map(self.eraser(erasure, rules)).count()
     }
 
     /// Presence describes who is connected now, so it stays.
-    fn erasable_keys(&self, erasure: &Erasure) -> impl Iterator<Item = &Envelope> {
-        self.keyed_state
-            .iter()
-            .filter(|message| !is_presence(message) && is_erased(erasure, message))
+    fn erasable_keys(&self) -> impl Iterator<Item = &Envelope> {
+        self.keyed_state.iter().filter(|it| !is_presence(it))
+    }
+
+    /// Gives what is left of the body of a message that the erasure concerns: usually nothing.
+    fn eraser<'a>(
+        &self,
+        erasure: &'a Erasure,
+        rules: Rules,
+    ) -> impl Fn(&Envelope) -> Option<Bytes> + use<'a> {
+        let mentions = Mentions::of(&erasure.identity, &self.keyed_state);
+        move |message| match rules {
+            _ if message.at >= erasure.before_ms || is_placeholder(message) => None,
+            _ if is_erased(erasure, message) => Some(Bytes::new()),
+            Rules::Basic => None,
+            Rules::Classroom => mentions.remove(message),
+        }
     }
 
     /// Returns the message to publish, if anything was erased.
@@ -44,12 +56,15 @@ impl Room {
         wall: u64,
         name: &RoomName,
         erasure: &Erasure,
+        rules: Rules,
     ) -> Option<Envelope> {
-        if self.erasable(erasure) == 0 {
+        if self.erasable(erasure, rules) == 0 {
             return None;
         }
-        for message in Vec::from_iter(self.erasable_keys(erasure).cloned()) {
-            let body = Bytes::new();
+        let erase = self.eraser(erasure, rules);
+        let keys = self.erasable_keys();
+        for (body, message) in Vec::from_iter(keys.filter_map(|it| Some((erase(it)?, it.clone()))))
+        {
             self.keyed_state.put(Envelope { body, ..message });
         }
         let change = Change {
@@ -58,16 +73,20 @@ impl Room {
         };
         let marker = self.put(wall, name, SessionId([0; 16]), change);
         for message in std::mem::take(&mut self.history).iter() {
-            match is_erased(erasure, message) {
+            match erase(message) {
+                Some(body) if !body.is_empty() => self.history.restore(Envelope {
+                    body,
+                    ..message.clone()
+                }),
                 // No placeholder is needed before the oldest message.
-                true if self.history.len() == 0 => {}
-                true => self.history.restore(Envelope {
+                Some(_) if self.history.len() == 0 => {}
+                Some(_) => self.history.restore(Envelope {
                     revision: message.seq,
                     seq: message.seq,
                     at: message.at,
                     ..marker.clone()
                 }),
-                false => self.history.restore(message.clone()),
+                None => self.history.restore(message.clone()),
             }
         }
         Some(marker)
@@ -80,9 +99,6 @@ fn is_presence(message: &Envelope) -> bool {
 }
 
 fn is_erased(erasure: &Erasure, message: &Envelope) -> bool {
-    if message.at >= erasure.before_ms || is_placeholder(message) {
-        return false;
-    }
     let identity = erasure.identity.as_str();
     let is_about = |key: &str| match key.split_once('/') {
         // The summary of a large room has some names.

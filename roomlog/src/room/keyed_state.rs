@@ -1,28 +1,40 @@
 //! The room's keyed state: the newest message of each key.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    ops::{Add, Sub},
+};
 
 use longspan_proto::wire::envelope::Envelope;
 
-use super::{Limits, Refusal, cost};
+use super::{
+    Limits, Refusal, Rules,
+    budget::{Budget, Usage},
+    cost,
+};
+
+const STATE: [&str; 2] = ["keys", "bytes of state"];
+const STROKES: [&str; 2] = ["keys of strokes", "bytes of strokes"];
 
 #[derive(Debug, Default)]
 pub(super) struct KeyedState {
     by_key: BTreeMap<String, Envelope>,
-    bytes: usize,
-    /// How much of the state each member wrote.
-    by_member: BTreeMap<String, Usage>,
+    all: Account,
+    without_strokes: Account,
+    by_budget: BTreeMap<Budget, Usage>,
 }
 
-#[derive(Debug, Default, Clone, Copy)]
-struct Usage {
-    keys: usize,
-    bytes: usize,
+/// What counts towards the general limits.
+#[derive(Debug, Default)]
+struct Account {
+    total: Usage,
+    /// How much of it each member wrote.
+    by_member: BTreeMap<String, Usage>,
 }
 
 impl KeyedState {
     /// Checks the expected revision and the limits.
-    pub fn check(&self, limits: &Limits, message: &Envelope) -> Result<(), Refusal> {
+    pub fn check(&self, limits: &Limits, rules: Rules, message: &Envelope) -> Result<(), Refusal> {
         let key = message.key.as_deref().unwrap_or_default();
         let held = self.by_key.get(key);
         let revision = held.map_or(0, |held| held.revision);
@@ -38,48 +50,16 @@ impl KeyedState {
         if message.body.is_empty() {
             return Ok(());
         }
-        if held.is_none() && self.by_key.len() >= limits.keys {
-            return Err(Refusal::Full {
-                what: "keys",
-                limit: limits.keys,
-            });
-        }
-        if self.bytes - held.map_or(0, cost) + cost(message) > limits.state_bytes {
-            return Err(Refusal::Full {
-                what: "bytes of state",
-                limit: limits.state_bytes,
-            });
-        }
-        self.check_member(limits, held, message)
-    }
-
-    /// Checks the limits of the member.
-    fn check_member(
-        &self,
-        limits: &Limits,
-        held: Option<&Envelope>,
-        message: &Envelope,
-    ) -> Result<(), Refusal> {
-        let usage = self
-            .by_member
-            .get(&message.from)
-            .copied()
-            .unwrap_or_default();
-        let own = held.filter(|held| held.from == message.from);
-        let full = |what, limit| {
-            Err(Refusal::MemberFull {
-                member: message.from.clone(),
-                what,
-                limit,
-            })
+        let within = |budget: Budget, units| {
+            let used = self.by_budget.get(&budget).copied().unwrap_or_default();
+            fits(used, budget.limit(), held, message, units).map_err(room_full)
         };
-        if own.is_none() && usage.keys >= limits.member_keys {
-            return full("keys", limits.member_keys);
+        match (rules, Budget::of(key)) {
+            (Rules::Basic, _) => self.all.check(limits, held, message),
+            (_, Some(Budget::Strokes)) => within(Budget::Strokes, STROKES),
+            (_, Some(reserve)) if within(reserve, STATE).is_ok() => Ok(()),
+            _ => self.without_strokes.check(limits, held, message),
         }
-        if usage.bytes - own.map_or(0, cost) + cost(message) > limits.member_bytes {
-            return full("bytes of state", limits.member_bytes);
-        }
-        Ok(())
     }
 
     /// Makes a change that was checked. An empty body deletes the key.
@@ -88,31 +68,39 @@ impl KeyedState {
         let before = if message.body.is_empty() {
             self.by_key.remove(&key)
         } else {
-            let usage = self.by_member.entry(message.from.clone()).or_default();
-            usage.keys += 1;
-            usage.bytes += cost(&message);
-            self.bytes += cost(&message);
+            self.count(&message, Usage::add);
             self.by_key.insert(key, message)
         };
         if let Some(before) = before {
-            self.bytes -= cost(&before);
-            self.subtract_usage(&before);
+            self.count(&before, Usage::sub);
         }
     }
 
-    fn subtract_usage(&mut self, removed: &Envelope) {
-        if let Some(usage) = self.by_member.get_mut(&removed.from) {
-            usage.keys -= 1;
-            usage.bytes -= cost(removed);
-            if usage.keys == 0 {
-                self.by_member.remove(&removed.from);
-            }
+    fn count(&mut self, message: &Envelope, change: fn(Usage, Usage) -> Usage) {
+        let change = |used| change(used, Usage::of(message));
+        let budget = message.key.as_deref().and_then(Budget::of);
+        self.all.count(&message.from, change);
+        if budget != Some(Budget::Strokes) {
+            self.without_strokes.count(&message.from, change);
         }
+        if let Some(budget) = budget {
+            let used = self.by_budget.entry(budget).or_default();
+            *used = change(*used);
+        }
+    }
+
+    /// All of the state, and what a member wrote of it.
+    pub fn usage(&self, member: &str) -> (Usage, Usage) {
+        (self.all.total, self.all.of(member))
     }
 
     /// The memory that the state takes, in bytes.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.all.total.bytes
+    }
+
+    pub fn get(&self, key: &str) -> Option<&Envelope> {
+        self.by_key.get(key)
     }
 
     pub fn len(&self) -> usize {
@@ -127,4 +115,56 @@ impl KeyedState {
     pub fn iter(&self) -> impl Iterator<Item = &Envelope> {
         self.by_key.values()
     }
+}
+
+impl Account {
+    fn of(&self, member: &str) -> Usage {
+        self.by_member.get(member).copied().unwrap_or_default()
+    }
+
+    fn check(
+        &self,
+        limits: &Limits,
+        held: Option<&Envelope>,
+        message: &Envelope,
+    ) -> Result<(), Refusal> {
+        fits(self.total, limits.of_room(), held, message, STATE).map_err(room_full)?;
+        let own = held.filter(|held| held.from == message.from);
+        let full = |(what, limit)| Refusal::MemberFull {
+            member: message.from.clone(),
+            what,
+            limit,
+        };
+        let used = self.of(&message.from);
+        fits(used, limits.of_member(), own, message, STATE).map_err(full)
+    }
+
+    fn count(&mut self, member: &str, change: impl Fn(Usage) -> Usage) {
+        self.total = change(self.total);
+        match change(self.of(member)) {
+            Usage { keys: 0, .. } => self.by_member.remove(member),
+            used => self.by_member.insert(member.to_owned(), used),
+        };
+    }
+}
+
+/// Whether a message fits in place of `held`. The error has the unit and the value of the limit that it exceeds.
+fn fits(
+    used: Usage,
+    limit: Usage,
+    held: Option<&Envelope>,
+    message: &Envelope,
+    [keys, bytes]: [&'static str; 2],
+) -> Result<(), (&'static str, usize)> {
+    if held.is_none() && used.keys >= limit.keys {
+        return Err((keys, limit.keys));
+    }
+    if used.bytes - held.map_or(0, cost) + cost(message) > limit.bytes {
+        return Err((bytes, limit.bytes));
+    }
+    Ok(())
+}
+
+fn room_full((what, limit): (&'static str, usize)) -> Refusal {
+    Refusal::Full { what, limit }
 }

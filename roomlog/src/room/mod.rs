@@ -1,10 +1,12 @@
 //! One room: the order of its messages, publishers' sessions, keyed state, retained messages and presence. Pure.
 
 mod body;
+mod budget;
 mod encoding;
 mod erasure;
 mod history;
 mod keyed_state;
+mod mentions;
 mod presence;
 mod retention;
 mod sessions;
@@ -21,14 +23,15 @@ use longspan_proto::{
     },
 };
 
-pub use self::{erasure::is_placeholder, retention::Retention};
+pub(crate) use self::budget::Usage;
+pub use self::{budget::sheet_of, erasure::is_placeholder, retention::Retention};
 use self::{
     history::History,
     keyed_state::KeyedState,
     presence::{Change, Presence},
     sessions::Sessions,
 };
-use super::{Limits, Refusal};
+use super::{Limits, Refusal, Rules};
 
 /// A room.
 #[derive(Debug)]
@@ -100,6 +103,7 @@ impl Room {
         now: Time,
         wall: u64,
         mut message: Envelope,
+        rules: Rules,
     ) -> Result<Accepted, Refusal> {
         let (session, n) = (message.session, message.n);
         let digest = sessions::digest(&message);
@@ -112,7 +116,7 @@ impl Room {
                 held,
                 expected: message.expected.unwrap_or(0),
             }),
-            None => self.check(&message).inspect_err(|refusal| {
+            None => self.check(&message, rules).inspect_err(|refusal| {
                 if let Refusal::Conflict { held, .. } = refusal {
                     let (sessions, limits) = (&mut self.sessions, &self.limits);
                     sessions.add_conflict(limits, session, n, *held, digest);
@@ -143,10 +147,10 @@ impl Room {
         })
     }
 
-    fn check(&self, message: &Envelope) -> Result<(), Refusal> {
+    fn check(&self, message: &Envelope, rules: Rules) -> Result<(), Refusal> {
         check_format(message)?;
         if message.class == Class::State {
-            self.keyed_state.check(&self.limits, message)?;
+            self.keyed_state.check(&self.limits, rules, message)?;
         }
         Ok(())
     }
@@ -271,6 +275,11 @@ impl Room {
     pub fn keys_after<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Envelope> {
         let keys = self.keyed_state.iter();
         keys.skip_while(move |message| message.key.as_deref() <= Some(key))
+    }
+
+    /// All of the keyed state, and what a member wrote of it.
+    pub(crate) fn usage(&self, member: &str) -> (Usage, Usage) {
+        self.keyed_state.usage(member)
     }
 
     /// The memory that the retained messages take, in bytes.

@@ -50,7 +50,7 @@ fn at(seconds: u64) -> Time {
 
 /// The result as text: the sequence number, `3 again` for a duplicate, or the refusal.
 fn publish(room: &mut Room, message: Envelope) -> String {
-    match room.publish(Time::ZERO, 0, message) {
+    match room.publish(Time::ZERO, 0, message, Rules::Basic) {
         Ok(Accepted { seq, new: Some(_) }) => format!("{seq}"),
         Ok(Accepted { seq, new: None }) => format!("{seq} again"),
         Err(refusal) => format!("{}: {refusal}", refusal.slug()),
@@ -223,7 +223,7 @@ fn refusals_name_the_limit() {
     publish(&mut few_keys, put(1, "a", None, "x"));
     publish(&mut few_keys, put(2, "b", None, "x"));
     let refused = few_keys
-        .publish(Time::ZERO, 0, put(3, "c", None, "x"))
+        .publish(Time::ZERO, 0, put(3, "c", None, "x"), Rules::Basic)
         .unwrap_err();
     assert_eq!(
         refused.to_string(),
@@ -275,7 +275,7 @@ fn history_is_limited_by_messages_and_bytes() {
 #[test]
 fn messages_of_expired_sessions_are_refused() {
     let mut room = room(Limits::default());
-    let publish = |room: &mut Room, now, id, n| room.publish(now, 0, log(id, n, "x"));
+    let publish = |room: &mut Room, now, id, n| room.publish(now, 0, log(id, n, "x"), Rules::Basic);
     publish(&mut room, at(0), 1, 1).unwrap();
     publish(&mut room, at(600), 1, 1).unwrap();
     publish(&mut room, at(1_200), 2, 1).unwrap();
@@ -350,7 +350,7 @@ proptest! {
         for op in &ops {
             let next = next.entry(op.id).or_insert(1);
             let n = next.saturating_add_signed(op.offset);
-            match room.publish(Time::ZERO, op.wall, message(op, n)) {
+            match room.publish(Time::ZERO, op.wall, message(op, n), Rules::Basic) {
                 Ok(Accepted { seq, new: Some(envelope) }) => {
                     prop_assert_eq!(n, *next, "only the next number is taken anew");
                     prop_assert_eq!(first.insert((op.id, n), (op.class, seq)), None);

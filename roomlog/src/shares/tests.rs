@@ -25,7 +25,14 @@ impl Group {
             ..Limits::default()
         });
         let tenants = tenants.iter().map(|&name| name.to_owned()).collect();
-        let shares = Shares::count(&state, Tenancy { tenants, can_evict });
+        let shares = Shares::count(
+            &state,
+            Tenancy {
+                tenants,
+                can_evict,
+                ..Tenancy::default()
+            },
+        );
         Group {
             state,
             shares,

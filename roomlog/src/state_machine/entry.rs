@@ -14,10 +14,13 @@ use longspan_proto::{
 };
 use prost::Message;
 
-use super::super::room::Retention;
+use crate::{Retention, Rules};
 
 /// The longest encoded erasure, in bytes: several times what its names and identity can have.
 pub(crate) const MAX_ERASURE: usize = 4_096;
+
+/// The byte before a command that has the classroom's rules.
+const CLASSROOM: u8 = 18;
 
 /// An entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -160,9 +163,19 @@ pub enum Command {
     },
     /// Erase messages, state and journals. Only if all members announce `erasure`: others would halt.
     Erase(Erasure),
+    /// Apply another command under [`Rules::Classroom`]. Only if all members announce `classroom_state`: others would halt.
+    Classroom(Box<Command>),
 }
 
 impl Command {
+    /// The command without its rules.
+    pub(crate) fn inner(&self) -> &Command {
+        match self {
+            Command::Classroom(command) => command.inner(),
+            command => command,
+        }
+    }
+
     /// A change of a room's journal.
     pub fn journal(room: RoomName, change: Change) -> Command {
         let change = JournalChange {
@@ -177,7 +190,12 @@ impl Entry {
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.varint(self.at);
-        match &self.command {
+        if let Command::Classroom(_) = self.command {
+            out.put_u8(CLASSROOM);
+        }
+        match self.command.inner() {
+            // Not returned by `inner`.
+            Command::Classroom(_) => {}
             Command::Publish(message) => {
                 out.put_u8(1);
                 message.encode(&mut out);
@@ -276,7 +294,11 @@ impl Entry {
     pub fn decode(bytes: Bytes) -> Result<Entry, Error> {
         let mut r = Reader::new(bytes);
         let at = r.varint("at")?;
-        let command = match r.u8("command")? {
+        let (rules, kind) = match r.u8("command")? {
+            CLASSROOM => (Rules::Classroom, r.u8("command")?),
+            kind => (Rules::Basic, kind),
+        };
+        let command = match kind {
             1 => Command::Publish(Envelope::decode(r.rest())?),
             2 => Command::Skip {
                 room: get_room(&mut r)?,
@@ -349,6 +371,10 @@ impl Entry {
                     value: value.into(),
                 });
             }
+        };
+        let command = match rules {
+            Rules::Basic => command,
+            Rules::Classroom => Command::Classroom(Box::new(command)),
         };
         Ok(Entry { at, command })
     }

@@ -9,14 +9,16 @@ use longspan_proto::{
 };
 
 use super::{StateMachine, cost};
-use crate::journal::Journal;
+use crate::{Rules, journal::Journal};
 
 impl StateMachine {
     /// What an erasure would erase now.
-    pub fn erasable(&self, erasure: &Erasure) -> Erased {
+    pub fn erasable(&self, erasure: &Erasure, rules: Rules) -> Erased {
         let rooms = self.rooms().filter(|(name, _)| erasure.covers_room(name));
         let mut erased = Erased {
-            items: rooms.map(|(_, room)| room.erasable(erasure) as u64).sum(),
+            items: rooms
+                .map(|(_, room)| room.erasable(erasure, rules) as u64)
+                .sum(),
             connected: Vec::new(),
         };
         for (name, journal) in self.journals_of(erasure) {
@@ -40,12 +42,12 @@ impl StateMachine {
     }
 
     /// Returns the messages to publish.
-    pub(super) fn erase(&mut self, erasure: &Erasure) -> Vec<Envelope> {
+    pub(super) fn erase(&mut self, erasure: &Erasure, rules: Rules) -> Vec<Envelope> {
         let mut published = Vec::new();
         for (name, entry) in &mut self.rooms {
             if erasure.covers_room(name) && entry.closed.is_none() {
                 self.cost -= cost(name, &entry.room);
-                published.extend(entry.room.erase(self.time, name, erasure));
+                published.extend(entry.room.erase(self.time, name, erasure, rules));
                 self.cost += cost(name, &entry.room);
                 // Nobody else releases the holds of a removed tenant. One that is still needed is renewed in time.
                 if erasure.identity.is_empty() && !erasure.only_messages {

@@ -36,7 +36,7 @@ use self::{
     journals::Journals,
     transfers::{ClosedRoom, Transfers},
 };
-use super::{Accepted, Limits, MESSAGES_PER_GROUP, Refusal, Retention, Room};
+use super::{Accepted, Limits, MESSAGES_PER_GROUP, Refusal, Retention, Room, Rules};
 
 /// The rooms of a placement group.
 #[derive(Debug)]
@@ -149,23 +149,28 @@ impl StateMachine {
     /// Applies the next entry of the log. The log's time never decreases.
     pub fn apply(&mut self, entry: Entry) -> Applied {
         self.time = self.time.max(entry.at);
+        self.transfers.expire(self.time, &mut self.cost);
+        self.execute(entry.command, Rules::Basic)
+    }
+
+    fn execute(&mut self, command: Command, rules: Rules) -> Applied {
         let mut applied = Applied {
             answer: None,
             published: Vec::new(),
             removed: None,
             room_closed: false,
         };
-        self.transfers.expire(self.time, &mut self.cost);
-        if let Some(room) = entry.command.room_in_use()
+        if let Some(room) = command.room_in_use()
             && self.is_closed(room)
         {
             applied.room_closed = true;
             return applied;
         }
-        match entry.command {
+        match command {
+            Command::Classroom(command) => return self.execute(*command, Rules::Classroom),
             Command::Publish(message) => {
                 let (session, n) = (message.session, message.n);
-                let answer = match self.publish(message) {
+                let answer = match self.publish(message, rules) {
                     Ok(accepted) => {
                         applied.published.extend(accepted.new);
                         Answer::Acked {
@@ -250,7 +255,9 @@ impl StateMachine {
                 last,
                 bytes,
             } => {
-                if let Err(refusal) = self.receive_part(&room, transfer_id, index, last, &bytes) {
+                if let Err(refusal) =
+                    self.receive_part(&room, transfer_id, index, last, &bytes, rules)
+                {
                     applied.answer = Some(refusal.answer(SessionId([0; 16]), 0));
                 }
             }
@@ -262,12 +269,12 @@ impl StateMachine {
                 let apply = |change| self.journals.apply(self.time, room, change);
                 applied.answer = change.change.and_then(apply);
             }
-            Command::Erase(erasure) => applied.published = self.erase(&erasure),
+            Command::Erase(erasure) => applied.published = self.erase(&erasure, rules),
         }
         applied
     }
 
-    fn publish(&mut self, message: Envelope) -> Result<Accepted, Refusal> {
+    fn publish(&mut self, message: Envelope, rules: Rules) -> Result<Accepted, Refusal> {
         if message.class == Class::Ephemeral {
             return Err(Refusal::WrongClass(
                 "class ephemeral cannot be stored in a log",
@@ -277,7 +284,9 @@ impl StateMachine {
         let added = if deletes { 0 } else { message.body.len() };
         let name = message.room.clone();
         self.renew_if_held(&name);
-        self.change(&name, added, |room, now, at| room.publish(now, at, message))?
+        self.change(&name, added, |room, now, at| {
+            room.publish(now, at, message, rules)
+        })?
     }
 
     fn hold(&mut self, name: &RoomName, until: u64) -> Result<(), Refusal> {

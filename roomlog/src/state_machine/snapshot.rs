@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use longspan_proto::wire::{Error, Reader, Writer};
 
 use super::{
-    Journals, Limits, Room, RoomEntry, StateMachine, Transfers, cost,
+    Journals, Limits, Room, RoomEntry, Rules, StateMachine, Transfers, cost,
     entry::{get_room, put_room},
     transfers::decode_transfer,
 };
@@ -84,7 +84,11 @@ impl StateMachine {
                 VERSION => decode_transfer(&mut r)?,
                 _ => (0, None, None),
             };
-            let room = Room::decode(&machine.limits, r.bytes("room", MAX_SNAPSHOT)?)?;
+            let room = Room::decode(
+                &machine.limits,
+                Rules::Classroom,
+                r.bytes("room", MAX_SNAPSHOT)?,
+            )?;
             machine.cost += cost(&name, &room);
             let entry = RoomEntry {
                 room,

@@ -21,7 +21,7 @@ use longspan_proto::{
 };
 
 pub(super) use self::encoding::decode_transfer;
-use super::{Refusal, Room, RoomEntry, StateMachine, cost, entry::Command};
+use super::{Refusal, Room, RoomEntry, Rules, StateMachine, cost, entry::Command};
 use crate::journal::Journal;
 
 /// Most incoming rooms, and most transfers whose end the target group has not confirmed. Further transfers do not begin.
@@ -286,6 +286,7 @@ impl StateMachine {
         index: u64,
         last: bool,
         bytes: &[u8],
+        rules: Rules,
     ) -> Result<(), Refusal> {
         if transfer_id <= self.transfer_id(name) {
             return Ok(());
@@ -308,7 +309,7 @@ impl StateMachine {
                 return Err(Refusal::NotMoved(why));
             }
         }
-        let added = self.add_part(name, transfer_id, last, bytes);
+        let added = self.add_part(name, transfer_id, last, bytes, rules);
         if added.is_err() {
             self.transfers.drop(name, transfer_id, &mut self.cost);
         }
@@ -321,6 +322,7 @@ impl StateMachine {
         transfer_id: u64,
         last: bool,
         part: &[u8],
+        rules: Rules,
     ) -> Result<(), Refusal> {
         self.free_memory(part.len())?;
         let at = self.time;
@@ -354,7 +356,7 @@ impl StateMachine {
         };
         self.cost -= complete.len();
         let entry = self
-            .import(transfer_id, complete)
+            .import(transfer_id, complete, rules)
             .map_err(|why| Refusal::NotMoved(format!("cannot decode the room: {why}")))?;
         let others = self.transfers.incoming.values();
         let others = others.filter(|other| matches!(other.data, IncomingData::Complete(_)));
@@ -371,8 +373,20 @@ impl StateMachine {
         Ok(())
     }
 
+    /// Whether the parts so far are of a room with more keys than the basic rules allow.
+    pub(crate) fn is_receiving_large(&self, name: &RoomName) -> bool {
+        let incoming = self.transfers.incoming.get(name);
+        let Some(IncomingData::Parts { bytes, .. }) = incoming.map(|it| &it.data) else {
+            return false;
+        };
+        // The numbers before the keys take far less.
+        let mut r = Reader::new(bytes.iter().take(256).copied().collect());
+        let log = r.u8("room version").and_then(|_| LogId::decode(&mut r));
+        log.is_ok() && Room::is_large(&self.limits, &mut r).unwrap_or(false)
+    }
+
     /// Decodes what [`StateMachine::export`] encoded.
-    fn import(&self, transfer_id: u64, bytes: Bytes) -> Result<RoomEntry, Error> {
+    fn import(&self, transfer_id: u64, bytes: Bytes, rules: Rules) -> Result<RoomEntry, Error> {
         let mut r = Reader::new(bytes);
         match r.u8("room version")? {
             VERSION => {}
@@ -385,7 +399,7 @@ impl StateMachine {
         }
         let log = LogId::decode(&mut r)?;
         Ok(RoomEntry {
-            room: Room::decode(&self.limits, r.rest())?,
+            room: Room::decode(&self.limits, rules, r.rest())?,
             last_used: self.time,
             transfer_id,
             source: Some(TransferSource { transfer_id, log }),
@@ -523,6 +537,7 @@ impl Command {
     pub(super) fn room_in_use(&self) -> Option<&RoomName> {
         match self {
             Command::Publish(message) => Some(&message.room),
+            Command::Classroom(command) => command.room_in_use(),
             Command::Skip { room, .. }
             | Command::QueryHeld { room, .. }
             | Command::SetRetention { room, .. }

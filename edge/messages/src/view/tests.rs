@@ -1,4 +1,5 @@
 use super::{super::tests, *};
+use crate::wire::entries;
 
 fn message(seq: u64, key: Option<&str>, body: &str) -> Envelope {
     Envelope {
@@ -300,9 +301,12 @@ fn the_state_follows_the_log_and_is_cut_into_parts() {
     view.apply(message(3, Some("a"), "3"));
     let state = view.state(1 << 20);
     assert_eq!(state.len(), 1);
-    assert_eq!(state[0]["a"].revision, 3);
+    assert_eq!(entries(&state[0])["a"].revision, 3);
     view.apply(message(4, Some("a"), ""));
-    assert_eq!(view.state(1 << 20)[0].keys().collect::<Vec<_>>(), ["b"]);
+    assert_eq!(
+        entries(&view.state(1 << 20)[0]).keys().collect::<Vec<_>>(),
+        ["b"]
+    );
     view.apply(message(5, Some("c"), "5"));
     assert_eq!(view.state(1).len(), 2);
 }

@@ -12,7 +12,9 @@ use bytes::Bytes;
 pub use body::Body;
 pub use incoming::{Incoming, Invalid, Publish, Resume, decode};
 pub(super) use outgoing::websocket_frame;
-pub use outgoing::{Event, HistoryEntry, Limits, Outgoing, StateEntry, encode_batch};
+pub use outgoing::{
+    Event, HistoryEntry, Limits, Outgoing, StateEntry, StatePart, encode_batch, entries,
+};
 
 /// How deep a body may be nested. The decoders of both encodings stop here.
 pub const MAX_DEPTH: usize = 100;

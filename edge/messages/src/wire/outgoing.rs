@@ -37,17 +37,6 @@ pub enum Outgoing {
         /// What this edge allows.
         limits: Limits,
     },
-    /// The state, or another part of it. After a `gap` the first part replaces what the member has.
-    State {
-        /// The log that `seq` is from.
-        log: String,
-        /// The newest message included in this state.
-        seq: u64,
-        /// By key.
-        state: BTreeMap<String, StateEntry>,
-        /// Whether more of the state follows.
-        more: bool,
-    },
     /// A message is committed, or, if it is ephemeral, accepted.
     Ack {
         /// The message's number.
@@ -130,6 +119,64 @@ impl From<&Envelope> for StateEntry {
     }
 }
 
+/// The values of these keys of the state.
+pub fn entries(keys: &[Arc<Event>]) -> BTreeMap<String, StateEntry> {
+    let messages = keys.iter().map(|event| event.message());
+    messages
+        .filter_map(|it| Some((it.key.clone()?, it.into())))
+        .collect()
+}
+
+/// The message `state`: the state, or another part of it. After a `gap` the first part replaces what the member has.
+#[derive(Debug)]
+pub struct StatePart {
+    /// The log that `seq` is from.
+    pub log: String,
+    /// The newest message included in this state.
+    pub seq: u64,
+    /// The newest message of each key.
+    pub keys: Vec<Arc<Event>>,
+    /// Whether more of the state follows.
+    pub more: bool,
+}
+
+impl StatePart {
+    /// Encodes the message from entries that all members share.
+    pub fn encode(&self, encoding: Encoding) -> Bytes {
+        let entries = self.keys.iter().map(|it| &it.encoded_entry(encoding)[..]);
+        let fields = [
+            ("t", encoding.encode(&"state")),
+            ("log", encoding.encode(&self.log)),
+            ("seq", encoding.encode(&self.seq)),
+            ("state", encode_map(encoding, &Vec::from_iter(entries))),
+            ("more", encoding.encode(&self.more)),
+        ];
+        let fields = fields.map(|(name, value)| encode_field(encoding, name, &value));
+        encode_map(encoding, &fields.each_ref().map(|field| &field[..]))
+    }
+}
+
+fn encode_field(encoding: Encoding, name: &str, value: &[u8]) -> Bytes {
+    let both = [&encoding.encode(&name)[..], value];
+    match encoding {
+        Encoding::Json => both.join(&b':').into(),
+        Encoding::Cbor => both.concat().into(),
+    }
+}
+
+fn encode_map(encoding: Encoding, fields: &[&[u8]]) -> Bytes {
+    match encoding {
+        Encoding::Json => [b"{", &fields.join(&b',')[..], b"}"].concat().into(),
+        Encoding::Cbor => {
+            // RFC 8949 §3: a map begins like the number of its fields, but with the major type 5.
+            let mut out = Vec::from(encoding.encode(&fields.len()));
+            out[0] |= 5 << 5;
+            out.extend(fields.concat());
+            out.into()
+        }
+    }
+}
+
 /// A `log` message from before a member joined.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct HistoryEntry {
@@ -163,6 +210,8 @@ pub struct Event {
     message: Envelope,
     json: OnceLock<Bytes>,
     cbor: OnceLock<Bytes>,
+    /// As an entry of the state, by encoding.
+    entries: [OnceLock<Bytes>; 2],
 }
 
 #[derive(Serialize)]
@@ -186,6 +235,7 @@ impl Event {
             message,
             json: OnceLock::new(),
             cbor: OnceLock::new(),
+            entries: Default::default(),
         }
     }
 
@@ -197,6 +247,15 @@ impl Event {
     /// Its approximate memory in bytes: the message, and both encodings.
     pub fn cost(&self) -> usize {
         512 + 3 * self.message.body.len()
+    }
+
+    /// Its key and value in a part of the state.
+    fn encoded_entry(&self, encoding: Encoding) -> &Bytes {
+        self.entries[encoding as usize].get_or_init(|| {
+            let key = self.message.key.as_deref().unwrap_or_default();
+            let value = encoding.encode(&StateEntry::from(&self.message));
+            encode_field(encoding, key, &value)
+        })
     }
 
     /// The message as members receive it.

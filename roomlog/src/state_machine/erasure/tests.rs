@@ -109,9 +109,9 @@ impl Group {
 
     /// Also checks that a second time changes nothing.
     fn erase(&mut self, erasure: &Erasure) -> Vec<Envelope> {
-        assert!(self.machine.erasable(erasure).items > 0);
+        assert!(self.machine.erasable(erasure, Rules::Basic).items > 0);
         let published = self.apply(Command::Erase(erasure.clone())).published;
-        assert_eq!(self.machine.erasable(erasure).items, 0);
+        assert_eq!(self.machine.erasable(erasure, Rules::Basic).items, 0);
         let before = self.machine.snapshot();
         assert_eq!(self.apply(Command::Erase(erasure.clone())).published, []);
         assert_eq!(self.machine.snapshot(), before);
@@ -207,7 +207,10 @@ fn a_participant_is_erased_among_the_messages_and_events_of_others() {
 
     // A participant who is connected stays present, from the cut-off on.
     let ben = erasure("", "ben");
-    assert_eq!(group.machine.erasable(&ben).connected, ["math"]);
+    assert_eq!(
+        group.machine.erasable(&ben, Rules::Basic).connected,
+        ["math"]
+    );
     group.erase(&ben);
     let attendee = group.journal("north/math").attendees_after("").next();
     assert_eq!(attendee.unwrap().first_joined_ms, CUT_OFF);

@@ -11,7 +11,7 @@ use super::{
         MAX_SNAPSHOT, Room, RoomEntry,
         entry::{get_room, put_room},
     },
-    Cancelled, ClosedRoom, Incoming, IncomingData, MAX_ROOM, MAX_TRANSFERRED, MAX_TRANSFERS,
+    Cancelled, ClosedRoom, Incoming, IncomingData, MAX_ROOM, MAX_TRANSFERRED, MAX_TRANSFERS, Rules,
     Transferred, Transfers,
 };
 use crate::Limits;
@@ -87,7 +87,8 @@ impl Transfers {
                 _ => {
                     let last_used = r.varint("last use")?;
                     let (transfer_id, source, closed) = decode_transfer(r)?;
-                    let room = Room::decode(limits, r.bytes("room", MAX_SNAPSHOT)?)?;
+                    let room =
+                        Room::decode(limits, Rules::Classroom, r.bytes("room", MAX_SNAPSHOT)?)?;
                     IncomingData::Complete(Box::new(RoomEntry {
                         room,
                         last_used,

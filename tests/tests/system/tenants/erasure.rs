@@ -193,6 +193,7 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     let mut ben = Socket::once_admitted(&edge, "math", &school.student("math", "benjamin")).await;
     say(&mut ben, None, "ben's chat").await;
     say(&mut ben, Some("stage/anna"), "invited").await;
+    say(&mut ben, Some("room/chat/anna"), "muted").await;
     for room in ["math", "art"] {
         let mut anna = Socket::once_admitted(&edge, room, &school.student(room, "anna")).await;
         say(&mut anna, None, "my phone number").await;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{
     control::{self, Tenancy, to_node},
-    features::SHARES,
+    features::{CLASSROOM_STATE, Feature, SHARES},
     ids::NodeId,
 };
 
@@ -154,7 +154,8 @@ impl DeliveryMut<'_> {
         let tenants = self.policies.sharing_tenants().take(2);
         let tenants: Vec<_> = tenants.map(ToString::to_string).collect();
         let tenancy = Tenancy {
-            can_evict: !tenants.is_empty() && self.all_members_evict(),
+            can_evict: !tenants.is_empty() && self.all_relays_have(SHARES),
+            has_classroom_state: self.all_relays_have(CLASSROOM_STATE),
             tenants,
         };
         for (node, conn, recipient) in connected(&mut self.delivery.recipients, self.nodes) {
@@ -169,14 +170,14 @@ impl DeliveryMut<'_> {
         }
     }
 
-    /// Whether all relays apply evictions, including members of groups that are down.
-    fn all_members_evict(&self) -> bool {
+    /// Whether all relays have a feature, including members of groups that are down.
+    fn all_relays_have(&self, feature: Feature) -> bool {
         let older = self.nodes.membership().known();
-        let older = older.filter(|(_, known)| !SHARES.is_in(known.info.features));
+        let older = older.filter(|(_, known)| !feature.is_in(known.info.features));
         let older: BTreeSet<&NodeId> = older.map(|(id, _)| id).collect();
         let mut members = self.groups.resources().flat_map(|(_, group)| group.all());
         let mut relays = self.nodes.relays();
-        relays.all(|relay| SHARES.is_in(relay.info.features))
+        relays.all(|relay| feature.is_in(relay.info.features))
             && members.all(|member| !older.contains(&member.node))
     }
 }

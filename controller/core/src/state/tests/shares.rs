@@ -140,6 +140,11 @@ fn journals_are_evicted_only_while_no_relay_is_older() {
             .unwrap()
             .can_evict
     );
+    let previous = features::announced() & !features::CLASSROOM_STATE.bit();
+    for (number, bits, has) in [(3, features::announced(), true), (4, previous, false)] {
+        let [sent, _] = join(number, bits);
+        assert_eq!(sent.unwrap().has_classroom_state, has);
+    }
     let [newer, older] = join(2, 0).map(Option::unwrap);
     assert_eq!((newer.tenants.len(), newer.can_evict), (2, false));
     assert_eq!(older, Default::default());
