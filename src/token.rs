@@ -5,6 +5,7 @@ use std::path::Path;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use longspan_clock::unix_time;
 use longspan_command::{Failure, Outcome, failure::hint, jwt_keys};
+use longspan_proto::user_token::Role;
 use serde_json::json;
 
 /// The permissions of a token.
@@ -15,6 +16,8 @@ pub struct Grant<'a> {
     pub identity: &'a str,
     /// Display name of the user.
     pub name: Option<&'a str>,
+    /// Role of the user.
+    pub role: Option<Role>,
     /// Allows publishing.
     pub publish: bool,
     /// Allows moderating the room.
@@ -59,6 +62,13 @@ pub fn sign(id: &str, secret: &str, grant: &Grant<'_>) -> Outcome<String> {
         "exp": now.as_secs().saturating_add(grant.seconds),
         "video": { "roomJoin": true, "canPublish": grant.publish, "canSubscribe": true, "room": grant.room },
     });
+    if let Some(role) = grant.role {
+        // Without `roomJoin`: an edge that knows no roles must refuse it, or it would allow everything.
+        claims["video"] = json!({ "room": grant.room, "role": role.name() });
+        if grant.publish {
+            claims["video"]["canPublish"] = true.into();
+        }
+    }
     if grant.admin {
         claims["video"]["roomAdmin"] = true.into();
     }

@@ -17,14 +17,6 @@ from longspan_api.api.rooms import create_room, end_room
 from standardwebhooks import Webhook, WebhookVerificationError
 
 CLASS_SECONDS = 4 * 3600
-# Students may chat, raise their own hand and vote.
-STUDENT_MESSAGES = {
-    "publish": [
-        {"topic": "chat", "class": ["log"]},
-        {"topic": "hand", "class": ["state"], "keys": ["hand/$member"]},
-        {"topic": "vote", "class": ["state"], "keys": ["vote/$member"]},
-    ]
-}
 
 T = TypeVar("T")
 client = AuthenticatedClient(os.environ["LONGSPAN_CONTROLLER"], os.environ["LONGSPAN_APP_TOKEN"])
@@ -39,7 +31,7 @@ def checked(response: T | models.ErrorResponse | None) -> T:
     return response
 
 
-def link(room: str, identity: str, is_teacher: bool) -> str:
+def link(room: str, identity: str, role: str) -> str:
     """A user's link to the classroom. Signing needs no call to Longspan."""
     now = time.time()
     claims = {
@@ -47,10 +39,8 @@ def link(room: str, identity: str, is_teacher: bool) -> str:
         "name": identity.title(),
         "iat": now,  # A removal refuses the tokens that were issued before it.
         "exp": now + CLASS_SECONDS,
-        "video": {"room": room, "roomJoin": True, "canPublish": is_teacher, "roomAdmin": is_teacher},
+        "video": {"room": room, "role": role},
     }
-    if not is_teacher:
-        claims["messages"] = STUDENT_MESSAGES
     header = {"kid": os.environ["LONGSPAN_KEY"]}
     token = jwt.encode(claims, os.environ["LONGSPAN_KEY_SECRET"], "HS256", header)
     return f"{os.environ['LONGSPAN_EDGE']}/classroom/{room}?token={token}"
@@ -60,7 +50,7 @@ def start(room: str, teacher: str, students: list[str]) -> None:
     settings = models.CreateRoomRequest(room=room, max_participants=30, end_when_empty_s=600, start_empty=True)
     checked(create_room.sync(client=client, body=settings))
     for identity in [teacher, *students]:
-        print(identity, link(room, identity, identity == teacher))
+        print(identity, link(room, identity, "teacher" if identity == teacher else "student"))
 
 
 def remove(room: str, student: str) -> None:

@@ -1,4 +1,6 @@
-//! The times in a user's token, which edges and controllers must read alike.
+//! The times and the role in a user's token, which edges and controllers must read alike.
+
+use std::str::FromStr;
 
 /// How far the clocks of a node and of the issuer of tokens may differ, in seconds.
 pub const LEEWAY: u64 = 10;
@@ -12,4 +14,41 @@ pub fn issued_ms(iat: Option<f64>, nbf: Option<f64>, now: u64) -> u64 {
         None => nbf.filter(|nbf| *nbf as u64 <= now),
     };
     issued.map_or(0, |seconds| (seconds * 1e3) as u64)
+}
+
+/// The claim `video.role`, which gives the defaults of a token's grants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// Publishes, presents and moderates.
+    Teacher,
+    /// The same, but neither ends the class nor starts or stops a recording.
+    Assistant,
+    /// Watches, chats, raises a hand and votes.
+    Student,
+}
+
+impl Role {
+    /// Its name in a token.
+    pub fn name(self) -> &'static str {
+        match self {
+            Role::Teacher => "teacher",
+            Role::Assistant => "assistant",
+            Role::Student => "student",
+        }
+    }
+
+    /// The default of `canPublish` and `roomAdmin`.
+    pub fn teaches(self) -> bool {
+        self != Role::Student
+    }
+}
+
+impl FromStr for Role {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Role, String> {
+        let mut all = [Role::Teacher, Role::Assistant, Role::Student].into_iter();
+        all.find(|role| role.name() == name)
+            .ok_or_else(|| format!("unknown role {name:?}; expected teacher, assistant or student"))
+    }
 }

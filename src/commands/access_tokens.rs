@@ -4,7 +4,10 @@ use std::{env, os::unix::ffi::OsStrExt, path::PathBuf, time::Duration};
 
 use clap::Args;
 use longspan_command::{Context, Failure, Format, Outcome, output, text_file};
-use longspan_proto::ids::{Room, Tenant};
+use longspan_proto::{
+    ids::{Room, Tenant},
+    user_token::Role,
+};
 use serde_json::json;
 
 use super::key_file::KeyFile;
@@ -39,6 +42,9 @@ pub struct Options {
     /// The user's display name
     #[arg(long)]
     name: Option<String>,
+    /// The user's role: teacher, assistant or student [default: none, which allows all messages]
+    #[arg(long, conflicts_with = "admin")]
+    role: Option<Role>,
     /// Allow publishing
     #[arg(long)]
     publish: bool,
@@ -59,6 +65,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
         room: &options.room,
         identity: &options.identity,
         name: options.name.as_deref(),
+        role: options.role,
         publish: options.publish,
         admin: options.admin,
         seconds: options.ttl.as_secs(),

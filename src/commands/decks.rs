@@ -18,6 +18,9 @@ pub enum Verb {
         /// List only this tenant's decks; with a room, its tenant
         #[arg(long)]
         tenant: Option<String>,
+        /// List only those whose only copy is in this edge's directory
+        #[arg(long, value_name = "EDGE")]
+        only_on: Option<String>,
         #[command(flatten)]
         watch: Watch,
     },
@@ -35,9 +38,14 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         Verb::Ls {
             room,
             tenant,
+            only_on,
             watch,
         } => {
-            let query = [("room", room.as_deref()), ("tenant", tenant.as_deref())];
+            let query = [
+                ("room", room.as_deref()),
+                ("tenant", tenant.as_deref()),
+                ("only_on", only_on.as_deref()),
+            ];
             printable::get(context, &with_query("/decks", &query), watch, list).await
         }
         Verb::Rm { id, audit } => {
@@ -64,5 +72,6 @@ fn list(decks: Vec<Deck>) -> String {
         "STORE" => deck.store.as_deref().unwrap_or("directory"),
         "EXPIRES" => output::utc_time(deck.expires_ms),
         "TITLE" => deck.title,
+        "PROBLEM" => deck.problems.join("; "),
     }
 }

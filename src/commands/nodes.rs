@@ -50,7 +50,7 @@ pub enum Verb {
         /// Reason for the audit log
         #[arg(long, value_name = "TEXT", default_value = "decommissioned")]
         reason: String,
-        /// Remove an edge even if it has the only copy of recordings
+        /// Remove an edge even if it has the only copy of recordings or slides
         #[arg(long)]
         force: bool,
         /// Show how many classes would stop, and change nothing

@@ -14,6 +14,7 @@ use longspan_command::{
         plan::Plan,
     },
 };
+use longspan_proto::user_token::Role;
 use serde::Serialize;
 
 use crate::token;
@@ -114,7 +115,8 @@ impl Ready {
                 room,
                 identity: "up",
                 name: None,
-                publish: true,
+                role: Some(Role::Teacher),
+                publish: false,
                 admin: false,
                 seconds: PAGE_TOKEN,
                 tenant: None,
@@ -203,7 +205,7 @@ impl Ready {
             }
         } else {
             format!(
-                "Rooms require a token: {} key token --room ROOM",
+                "Rooms require a token: {} key token --room ROOM --role student",
                 options.command
             )
         };

@@ -27,6 +27,12 @@ pub struct Deck {
     pub created_ms: u64,
     /// When it is deleted unless it is shown before, Unix ms.
     pub expires_ms: u64,
+    /// It is being copied to another store, or its old copy is being deleted.
+    #[serde(default)]
+    pub is_moving: bool,
+    /// Why it cannot be shown or moved.
+    #[serde(default)]
+    pub problems: Vec<String>,
 }
 
 /// Selects decks.
@@ -37,6 +43,10 @@ pub struct DecksQuery {
     pub tenant: Option<String>,
     /// List only this room's.
     pub room: Option<String>,
+    /// List only those whose only copy is in this edge's directory.
+    pub only_on: Option<String>,
+    /// List only those in this store; empty: in edges' directories.
+    pub store: Option<String>,
 }
 
 /// The path of a deck.

@@ -13,7 +13,7 @@ use longspan_proto::{
     control::{ListedRoom, RoomServiceReply, RoomServiceRequest},
     features::LIVEKIT_APPS,
     ids::{Room, RoomName, Tenant},
-    user_token::{LEEWAY, issued_ms},
+    user_token::{LEEWAY, Role, issued_ms},
 };
 use longspan_store::{Author, Resource};
 use prost::Message;
@@ -65,6 +65,7 @@ struct Claims {
 #[serde(rename_all = "camelCase", default)]
 struct Grants {
     room: Option<String>,
+    role: Value,
     room_create: Option<bool>,
     room_list: Option<bool>,
     room_admin: Option<bool>,
@@ -73,6 +74,8 @@ struct Grants {
 
 impl Grants {
     fn check(&self, request: &RoomServiceRequest) -> Result<(), Refusal> {
+        let role = self.role.as_str().and_then(|role| role.parse().ok());
+        let is_admin = self.room_admin.or(role.map(Role::teaches));
         let is_for_room = || self.room.is_some() && self.room.as_ref() == request.rooms.first();
         let (name, is_given) = match request.method.as_str() {
             "CreateRoom" | "DeleteRoom" => ("roomCreate", self.room_create),
@@ -82,7 +85,7 @@ impl Grants {
             }
             _ => (
                 "roomAdmin for this room",
-                self.room_admin.filter(|_| is_for_room()),
+                is_admin.filter(|_| is_for_room()),
             ),
         };
         let refusal = || {

@@ -333,6 +333,8 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
         ]),
         ("slides", all![
             decks::list_decks => READ_TENANT,
+            decks::get_deck => READ_TENANT,
+            decks::move_deck => ADMINISTER,
             decks::remove_deck => OPERATE_TENANT,
         ]),
         ("restreams", all![

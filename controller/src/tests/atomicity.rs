@@ -38,7 +38,7 @@ const UNAUDITED_KINDS: &[&str] = &[
 ];
 
 /// Routes that the script leaves out, and why.
-const OTHER_ROUTES: [(&str, &str); 17] = [
+const OTHER_ROUTES: [(&str, &str); 18] = [
     (
         "/store/accept",
         "it needs a lost store; it is one transaction, like a revocation",
@@ -72,6 +72,10 @@ const OTHER_ROUTES: [(&str, &str); 17] = [
     (
         "/recordings/{id}/export",
         "it needs an edge that transcodes; it is one transaction, like a removal",
+    ),
+    (
+        "/decks/{id}/move",
+        "it needs slides, which only an edge adds; it is one transaction",
     ),
     (
         "/decks/{id}/remove",

@@ -7,6 +7,7 @@
 //! ```
 //!
 //! As in LiveKit, a grant that is absent is given: `roomJoin` alone allows everything in the room.
+//! `video.role` replaces these defaults with those of a [`Role`].
 //! The claim `messages` narrows which messages may be published ([`crate::grants`]). The header's
 //! `kid` or the claim `iss` selects the key, which may belong to one tenant. A token is checked on
 //! connecting (for HLS at each request). When it expires its holder leaves a room's messages, and with
@@ -25,7 +26,7 @@ use longspan_proto::{
     control::Keyring,
     ids::{Room, RoomName, Tenant},
     room_title::title_of,
-    user_token::{LEEWAY, issued_ms},
+    user_token::{LEEWAY, Role, issued_ms},
 };
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -141,6 +142,8 @@ pub struct Access {
     pub can_publish_data: bool,
     /// Whether it may moderate the room.
     pub is_admin: bool,
+    /// The token's role. The other fields include its grants.
+    pub role: Option<Role>,
     /// Which messages may be published, if any may.
     pub grants: Grants,
     /// Whether presence leaves this user out.
@@ -272,6 +275,7 @@ impl Access {
             can_publish: true,
             can_publish_data: false,
             is_admin: false,
+            role: None,
             grants: Grants::Nothing,
             hidden: false,
             expires,
@@ -365,7 +369,8 @@ struct Claims {
 #[serde(rename_all = "camelCase", default)]
 struct VideoGrants {
     room: Option<String>,
-    room_join: bool,
+    role: serde_json::Value,
+    room_join: Option<bool>,
     can_publish: Option<bool>,
     can_subscribe: Option<bool>,
     can_replay: Option<bool>,
@@ -374,6 +379,21 @@ struct VideoGrants {
     room_admin: serde_json::Value,
     room_create: serde_json::Value,
     agent: serde_json::Value,
+}
+
+impl VideoGrants {
+    /// A token that has its grants without a role may use that claim for its application's own purposes.
+    fn role(&self) -> Result<Option<Role>, Denied> {
+        let needs_role = self.room_join != Some(true) && self.room_admin != true;
+        match self.role.as_str().map(str::parse).transpose() {
+            Err(why) if needs_role => Err(Denied::Invalid(format!("video.role: {why}"))),
+            role => Ok(role.unwrap_or_default()),
+        }
+    }
+
+    fn is_admin(&self, role: Option<Role>) -> bool {
+        self.room_admin == true || (self.room_admin.is_null() && role.is_some_and(Role::teaches))
+    }
 }
 
 impl Auth {
@@ -462,11 +482,13 @@ impl Auth {
     ) -> Result<Access, Denied> {
         let expires = check_times(&claims, now)?;
         let video = &claims.video;
-        let is_admin = video.room_admin == true;
+        let role = video.role()?;
+        let is_admin = video.is_admin(role);
+        let may_join = video.room_join.unwrap_or(role.is_some());
         if matches!(verb, Verb::Administer | Verb::Present | Verb::Export) && !is_admin {
             return Err(forbidden("it has no grant video.roomAdmin"));
         }
-        if !matches!(verb, Verb::Administer | Verb::Present) && !video.room_join {
+        if !matches!(verb, Verb::Administer | Verb::Present) && !may_join {
             return Err(forbidden("it has no grant video.roomJoin"));
         }
         match &video.room {
@@ -498,10 +520,7 @@ impl Auth {
                 identity.len()
             )));
         }
-        let grants = match claims.messages {
-            Some(claim) => Grants::read(claim, &identity).map_err(Denied::Invalid)?,
-            None => Grants::All,
-        };
+        let grants = Grants::of_token(role, claims.messages, &identity).map_err(Denied::Invalid)?;
         let name = claims
             .name
             .as_ref()
@@ -516,9 +535,10 @@ impl Auth {
             identity,
             name: name[..name.floor_char_boundary(MAX_NAME)].to_owned(),
             issued_ms: issued_ms(iat, claims.nbf, now),
-            can_publish: video.can_publish != Some(false),
+            can_publish: video.can_publish.unwrap_or(role.is_none_or(Role::teaches)),
             can_publish_data: video.can_publish_data != Some(false),
             is_admin,
+            role,
             grants,
             hidden: claims.video.hidden == Some(true),
             expires: Some(expires),

@@ -10,9 +10,11 @@
 //! A message is allowed if one grant matches its topic, its class and, if it has one, its key; a
 //! grant without classes or keys matches all of them. Topics and keys are patterns: a `*` at the
 //! end matches anything, and `$member` and `$identity` stand for the token's subject. Without the
-//! claim everything is allowed but [`RESERVED`], which only edges write. Pure.
+//! claim and a role everything is allowed but [`RESERVED`], which only edges write. Pure.
 
-use longspan_proto::wire::envelope::Class;
+mod roles;
+
+use longspan_proto::{user_token::Role, wire::envelope::Class};
 use serde::Deserialize;
 
 /// The topic of presence, which only edges write; also the first part of its keys.
@@ -66,6 +68,9 @@ pub enum Forbidden {
     /// The user may not publish at all.
     #[error("the token (video.canPublishData) or a moderator does not allow publishing")]
     Everything,
+    /// The room's state locks the chat.
+    #[error("a moderator has locked the chat for this member")]
+    ChatLocked,
     /// Only edges write it.
     #[error("{what} {requested:?} is reserved for presence")]
     Reserved {
@@ -109,6 +114,7 @@ impl Forbidden {
     pub fn slug(&self) -> &'static str {
         match self {
             Forbidden::Everything => "forbidden",
+            Forbidden::ChatLocked => "chat_locked",
             Forbidden::Reserved { what: "topic", .. } | Forbidden::Topic { .. } => {
                 "forbidden_topic"
             }
@@ -135,6 +141,34 @@ struct ClaimGrant {
 }
 
 impl Grants {
+    /// Those of a token's role and of its claim together.
+    pub fn of_token(
+        role: Option<Role>,
+        claim: Option<serde_json::Value>,
+        identity: &str,
+    ) -> Result<Grants, String> {
+        let claimed = claim
+            .map(|claim| Grants::read(claim, identity))
+            .transpose()?;
+        let Some(role) = role else {
+            return Ok(claimed.unwrap_or(Grants::All));
+        };
+        let mut grants = roles::grants(role, identity)?;
+        if let Some(Grants::These(more)) = claimed {
+            grants.extend(more);
+        }
+        Ok(Grants::These(grants))
+    }
+
+    /// Whether they allow no message at all.
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Grants::All => false,
+            Grants::Nothing => true,
+            Grants::These(grants) => grants.is_empty(),
+        }
+    }
+
     /// Parses the claim of a token with this subject; the error says what is wrong.
     pub fn read(claim: serde_json::Value, identity: &str) -> Result<Grants, String> {
         let claim: Claim =

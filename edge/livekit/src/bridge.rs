@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use livekit_protocol::{DataPacket, ParticipantInfo, participant_info::Kind};
-use longspan_access::auth::Access;
+use longspan_access::{auth::Access, grants::Forbidden};
 use longspan_clock::unix_ms;
 use longspan_media::captions;
 use longspan_messages::{Followed, Messages, Poster, wire::Body};
@@ -18,7 +18,7 @@ use crate::{
     data,
     meeting::Meeting,
     publications::is_encrypted,
-    texts::{Text, Texts, chat_packets},
+    texts::{Text, Texts, chat_packets, is_chat},
     view::Participants,
     wire::Packet,
 };
@@ -56,15 +56,21 @@ impl Bridge {
         }
     }
 
-    /// Takes a packet that the client may send.
-    pub fn copy(&mut self, packet: &Packet, own: &ParticipantInfo, others: &Participants) {
+    /// Takes a packet that the client's token allows. Fails if nobody may get it.
+    pub fn copy(
+        &mut self,
+        packet: &Packet,
+        own: &ParticipantInfo,
+        others: &Participants,
+    ) -> Result<(), Forbidden> {
         if !packet.to.is_empty() || !self.room.with_control(|control| control.livekit_chat) {
-            return;
+            return Ok(());
         }
-        for text in self
-            .texts
-            .read(DataPacket::decode(&packet.data[..]).unwrap_or_default())
-        {
+        let packet = DataPacket::decode(&packet.data[..]).unwrap_or_default();
+        if is_chat(&packet) && self.messages.is_chat_locked(&self.access) {
+            return Err(Forbidden::ChatLocked);
+        }
+        for text in self.texts.read(packet) {
             // Some applications encrypt only media. Their users expect that nothing is stored.
             let all = others.values().map(|it| &it.info).chain([own]);
             let is_private = all.flat_map(|it| &it.tracks).any(is_encrypted);
@@ -72,6 +78,7 @@ impl Bridge {
                 self.send(post).unwrap_or_else(rejected);
             }
         }
+        Ok(())
     }
 
     fn send(&mut self, post: Post) -> Result<(), &'static str> {
@@ -87,7 +94,12 @@ impl Bridge {
                     .poster(self.room.clone(), &self.access)
                     .ok_or("too_many_members")?;
                 let (queue, posts) = mpsc::channel(MAX_WAITING);
-                tokio::spawn(publish(poster, posts, self.access.clone()));
+                tokio::spawn(publish(
+                    self.messages.clone(),
+                    poster,
+                    posts,
+                    self.access.clone(),
+                ));
                 none.insert(queue)
             }
         };
@@ -134,11 +146,12 @@ fn post(text: Text, own: &ParticipantInfo, others: &Participants) -> Option<Post
 }
 
 /// Outlasts the session by its last messages.
-async fn publish(mut poster: Poster, mut posts: mpsc::Receiver<Post>, access: Access) {
-    let locks = [
-        "room/chat".to_owned(),
-        format!("room/chat/{}", access.identity),
-    ];
+async fn publish(
+    messages: Arc<Messages>,
+    mut poster: Poster,
+    mut posts: mpsc::Receiver<Post>,
+    access: Access,
+) {
     while let Some(Post {
         class,
         topic,
@@ -146,14 +159,11 @@ async fn publish(mut poster: Poster, mut posts: mpsc::Receiver<Post>, access: Ac
         body,
     }) = posts.recv().await
     {
-        let mut is_locked = false;
-        if topic == CHAT && !access.is_admin {
-            for lock in &locks {
-                is_locked |= poster.get(lock).await["open"] == false;
-            }
+        if topic == CHAT {
+            poster.loaded().await;
         }
-        if is_locked {
-            rejected("forbidden");
+        if topic == CHAT && messages.is_chat_locked(&access) {
+            rejected(Forbidden::ChatLocked.slug());
         } else if let Err(slug) = poster.post(class, topic, key, body).await {
             rejected(slug);
             if posts.is_closed() {

@@ -164,6 +164,16 @@ impl Texts {
     }
 }
 
+/// Whether a packet is a chat message, or begins one. Receivers ignore a stream without its header.
+pub(crate) fn is_chat(packet: &DataPacket) -> bool {
+    match &packet.value {
+        Some(Value::ChatMessage(_)) => true,
+        Some(Value::User(user)) => [CHAT, OLD_CHAT].contains(&user.topic()),
+        Some(Value::StreamHeader(header)) => header.topic == CHAT,
+        _ => false,
+    }
+}
+
 /// A chat message as SDKs send it.
 pub(crate) fn chat_packets(id: &str, sender: &str, at_ms: u64, text: &str) -> [DataPacket; 3] {
     let header = Header {

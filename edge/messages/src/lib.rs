@@ -2,7 +2,8 @@
 //! (docs/developer/messages.md).
 //!
 //! Pure: [`wire`] (the protocol with members, in JSON and CBOR), [`member`] (the protocol state of
-//! one member), [`view`] (state and recent messages of a room), [`outbox`] (requests that the
+//! one member), [`permissions`] (what it may publish),
+//! [`view`] (state and recent messages of a room), [`outbox`] (requests that the
 //! leader of the room's log has not answered), [`leader_discovery`] (which relay of a placement
 //! group to try next), [`presence`] (which members are here, and when to report them),
 //! [`batching`] (when new messages are written to the members), [`goaway`] (the notice to members
@@ -24,6 +25,7 @@ pub mod member;
 mod member_writer;
 mod messages;
 pub mod outbox;
+pub mod permissions;
 mod poster;
 pub mod presence;
 mod rate;

@@ -42,6 +42,7 @@ use crate::{
     member::Member,
     member_writer::MemberWriter,
     outbox::MemberKey,
+    permissions::Permissions,
     poster::Poster,
     shared_socket::SharedSocket,
     socket::{self, Connection},
@@ -170,17 +171,12 @@ impl Messages {
         let tasks = context.rooms.tasks.clone();
         Ok(upgrade.on_upgrade(move |socket| {
             tasks.track_future(async move {
-                let Access {
-                    room: room_name,
-                    grants,
-                    ..
-                } = permit.access.clone();
                 let member = Member::new(
                     context.clock.now(),
                     context.limits.member,
-                    room_name,
+                    permit.access.room.clone(),
                     name,
-                    grants,
+                    Permissions::of(&permit.access),
                 );
                 let connection = Connection {
                     context: &context,
@@ -226,6 +222,13 @@ impl Messages {
             MemberWriter::new(None, Encoding::Json),
         );
         Some(Poster::new(self.context.clone(), membership, name))
+    }
+
+    /// Whether the chat is locked for a user, if this edge follows the room's messages.
+    pub fn is_chat_locked(&self, access: &Access) -> bool {
+        let hub = self.hubs.lock().get(&access.room).cloned();
+        let permissions = Permissions::of(access);
+        hub.is_some_and(|hub| hub.view(|view| permissions.is_chat_locked(&access.identity, view)))
     }
 
     /// Reads a room's messages.

@@ -47,14 +47,13 @@ impl Poster {
         }
     }
 
-    /// The value of a state key; null if it has none, or the log is out of reach.
-    pub async fn get(&self, key: &str) -> Value {
+    /// Waits until the room's state is known, unless the log is out of reach.
+    pub async fn loaded(&self) {
         let (hub, mut changes) = (&self.membership.hub, self.membership.hub.follow());
         let loaded = async {
             while !hub.view(|view| view.is_loaded()) && changes.changed().await.is_ok() {}
         };
         let _ = timeout(PATIENCE, loaded).await;
-        serde_json::json!(hub.view(|view| view.get(key)).map(|entry| entry.body))
     }
 
     /// The error is a slug for the metrics.

@@ -363,10 +363,16 @@ impl Recorder {
             job.update(|it| it.is_done = true);
             return Ok(());
         } else if task.deletes {
-            return transfer::delete(&to).await;
+            return match task.pages {
+                0 => transfer::delete(&to).await,
+                pages => delete_pages(&to.storage, pages).await,
+            };
         }
         let _turn = self.reading_whole.acquire().await;
-        transfer::copy(&from, &to.storage).await
+        match task.pages {
+            0 => transfer::copy(&from, &to.storage).await,
+            pages => transfer::copy_pages(&from.storage, &to.storage, pages).await,
+        }
     }
 
     pub(crate) async fn delete_spool(&self, id: &str) -> Result<(), StoreError> {

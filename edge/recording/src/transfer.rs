@@ -1,7 +1,8 @@
-//! Copies and deletes all objects of a recording.
+//! Copies and deletes all objects of a recording, and copies those of a deck.
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::{
@@ -82,14 +83,29 @@ pub async fn copy(from: &Archive, to: &Storage) -> Result<(), StoreError> {
         let Some(bytes) = found(from.storage.get(&object).await)? else {
             return Ok(());
         };
-        let size = bytes.len() as u64;
-        to.put(&object, bytes).await?;
-        match to.size(&object).await? == size {
-            true => Ok(()),
-            false => Err(StoreError::Failed(format!("the copy of {object} differs"))),
-        }
+        put_checked(to, &object, bytes).await
     };
     let copies = stream::iter(objects).map(copy).buffer_unordered(COPIED);
     copies.try_collect::<()>().await?;
     copy(MANIFEST.into()).await
+}
+
+/// Copies all pages of a deck, and checks the size of each copy.
+pub async fn copy_pages(from: &Storage, to: &Storage, pages: u32) -> Result<(), StoreError> {
+    let copy = |page: u32| async move {
+        let (page, _turn) = (page.to_string(), to.upload_turn().await);
+        put_checked(to, &page, from.get(&page).await?).await
+    };
+    let copies = stream::iter(1..=pages).map(copy).buffer_unordered(COPIED);
+    copies.try_collect().await
+}
+
+/// Writes a copy, and checks its size.
+async fn put_checked(to: &Storage, object: &str, bytes: Bytes) -> Result<(), StoreError> {
+    let size = bytes.len() as u64;
+    to.put(object, bytes).await?;
+    match to.size(object).await? == size {
+        true => Ok(()),
+        false => Err(StoreError::Failed(format!("the copy of {object} differs"))),
+    }
 }

@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderMap, HeaderName, Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use longspan_proto::{control::HttpRequest, ids::Room};
+use longspan_proto::{control::HttpRequest, ids::Room, user_token::Role};
 use longspan_relay::node::ClaimError;
 use longspan_rooms::{Action, Protocol, controller};
 
@@ -48,6 +48,18 @@ pub(super) async fn forward(
     let room = Room::new(path.first().map_or("", String::as_str))?;
     let action = Action::Administer(room);
     let permit = caller.authorize(Protocol::http("http"), action).await?;
+    let operation = path.get(1).map_or("", String::as_str);
+    if permit.access.role == Some(Role::Assistant)
+        && method == Method::POST
+        && matches!(operation.split('/').next(), Some("end" | "recordings"))
+    {
+        let why = "an assistant cannot end the class, or start or stop a recording";
+        return Err(ApiError::new(
+            StatusCode::FORBIDDEN,
+            "forbidden",
+            why.into(),
+        ));
+    }
     let body = body.map_err(|why| ApiError::new(why.status(), "bad_request", why.body_text()))?;
     let accept = headers.get(header::ACCEPT).and_then(|it| it.to_str().ok());
     let request = HttpRequest {
@@ -68,7 +80,7 @@ pub(super) async fn forward(
         room: &room,
         actor: &permit.access.identity,
         method: &method,
-        operation: path.get(1).map_or("", String::as_str),
+        operation,
         uri: &uri,
         body: &request.body,
     };

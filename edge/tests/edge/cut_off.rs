@@ -329,6 +329,17 @@ async fn a_teacher_moderates_the_students_of_another_edge() {
     }
     here.call("/api/v1/rooms/math/end", &anna, json!({}), 403)
         .await;
+    let assistant = token("mr-wu", json!({"role": "assistant"}));
+    for (operation, status) in [
+        ("participants/carl/remove", 200),
+        ("end", 403),
+        ("%65nd/", 403),
+        ("recordings/start", 403),
+        ("recordings/stop", 403),
+    ] {
+        let path = format!("/api/v1/rooms/math/{operation}");
+        here.call(&path, &assistant, json!({}), status).await;
+    }
     act("/end", json!({})).await;
     assert_eq!(
         within("anna leaves", of_anna.ended()).await.slug(),

@@ -5,7 +5,10 @@ use longspan_edge::Limits;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::logs::{CBOR, JSON, Logs, Member, RETRY_INTERVAL};
+use super::{
+    client::token,
+    logs::{CBOR, JSON, Logs, Member, RETRY_INTERVAL},
+};
 
 fn limits() -> Limits {
     let mut limits = Limits::default();
@@ -264,4 +267,28 @@ async fn a_rooms_rate_limit_loses_nothing() {
     limits.messages.room_rate = 1;
     limits.messages.room_burst = 3;
     one_too_many(limits, 3, "room_rate_limited").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_chat_refuses_only_new_messages_at_any_edge() {
+    let logs = Logs::with(2, false, limits()).await;
+    let [teacher, student] = ["teacher", "student"].map(|role| token(role, json!({"role": role})));
+    let (mut teacher, _) = logs.join_at(0, 1, Some(&teacher), JSON).await;
+    let (mut anna, _) = logs.join_at(0, 2, Some(&student), JSON).await;
+    anna.publish(1, "log").await;
+    let ack = anna.answer().await;
+    assert_eq!(ack["t"], "ack");
+    let chat = |open| json!({"class": "state", "topic": "room", "key": "room/chat", "body": {"open": open}});
+    teacher.send(publish(1, chat(false))).await;
+    anna.event(|event| event["key"] == "room/chat").await;
+
+    let (mut anna, _) = logs.join_at(1, 2, Some(&student), JSON).await;
+    anna.publish(1, "log").await;
+    assert_eq!(anna.answer().await, ack);
+    anna.publish(2, "log").await;
+    assert_eq!(refusal(&mut anna).await.0, "chat_locked");
+    teacher.send(publish(2, chat(true))).await;
+    anna.event(|event| event["body"]["open"] == true).await;
+    anna.publish(3, "log").await;
+    assert_eq!(anna.answer().await["t"], "ack");
 }

@@ -8,6 +8,22 @@ import { World } from "./world.mjs";
 test("classroom", async (t) => {
   const world = await World.start(t, ["hk", "sg"]);
 
+  await t.test("a locked chat stops a student's public text, but not a private one or the teacher's", async (t) => {
+    const lock = (open) => world.longspan("message", "set", "art", "room", "room/chat", JSON.stringify({ open }), "--tenant", "school");
+    for (const [name, role] of [["wu", "teacher"], ["ben", "student"]]) {
+      await world.join(t, name, world.url("hk"), world.token("art", name, { role, roomJoin: undefined }));
+    }
+    await world.python('ben.write("before")');
+    await world.becomes("wu.texts", [["ben", "before"]]);
+    lock(false);
+    // The edge has the lock once it has a later message.
+    world.longspan("message", "send", "art", "chat", '{"text": "locked"}', "--tenant", "school");
+    await world.becomes("[len(ben.texts), len(wu.texts)]", [1, 2]);
+    await world.python('[await ben.write("after"), await ben.write("psst", destination_identities=["wu"]), await wu.write("quiet")]');
+    await world.becomes("wu.texts[2:]", [["ben", "psst"]]);
+    await world.becomes("ben.texts[1:]", [["wu", "quiet"]]);
+  });
+
   await t.test("the teacher's page lists a LiveKit user at another edge, and mutes and removes her", async (t) => {
     const undo = [];
     t.after(() => Promise.all(undo.map((it) => it())));

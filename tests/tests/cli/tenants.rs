@@ -128,6 +128,10 @@ fn a_token_is_signed_with_a_secret_from_the_environment() {
         "{claims}"
     );
     assert_eq!(claims["video"]["roomAdmin"], true);
+    let (_, token, _) = sign("key token --room math --id k --role student");
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).expect("claims"));
+    let claims: Value = serde_json::from_slice(&claims.expect("base64")).expect("JSON");
+    assert_eq!(claims["video"], json!({"room": "math", "role": "student"}));
     let (code, _, errors) = sign("key token --room math");
     assert!(code == 2 && errors.contains("--id"), "{errors}");
 }
@@ -148,6 +152,7 @@ fn wrong_usage_sends_no_request() {
         ("key create --file keys.toml --id k --tenant t", "--tenant"),
         ("key create --public-key f --jwks-url u", "--jwks-url"),
         ("key token --room math --secret-file f", "--id"),
+        ("key token --room math --role host", "assistant or student"),
         ("api-token create backend --role app", "--tenant"),
         ("tenant set school", "nothing to change"),
         ("participant ban math ann", "--ttl"),

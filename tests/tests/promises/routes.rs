@@ -71,7 +71,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             (_, "POST") if status == StatusCode::NOT_FOUND => {
                 ask(Method::GET, &url, token).await.0 == StatusCode::METHOD_NOT_ALLOWED
             }
-            (_, "GET") if path.ends_with("/recordings/{id}") => {
+            (_, "GET") if path.ends_with("/recordings/{id}") || path.ends_with("/decks/{id}") => {
                 ask(Method::POST, &url, token).await.0 == StatusCode::METHOD_NOT_ALLOWED
             }
             (_, "POST") => status == StatusCode::BAD_REQUEST,

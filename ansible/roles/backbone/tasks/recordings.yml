@@ -1,4 +1,4 @@
-# Refuses to go on if this host's edge has the only copy of a recording. After `leader`.
+# Refuses to go on if this host's edge has the only copy of a recording or of slides. After `leader`.
 
 - name: Read the edge's name
   ansible.builtin.shell: "{{ longspan_read_id }} /var/lib/longspan/edge/config.toml || true"
@@ -35,3 +35,22 @@
         quiet: true
       vars:
         page: "{{ longspan_listed.stdout | from_json }}"
+
+    - name: List its decks of slides
+      ansible.builtin.command:
+        argv: [longspan, -o, json, deck, ls, --only-on, "{{ id }}"]
+      delegate_to: "{{ longspan_leader }}"
+      changed_when: false
+      check_mode: false
+      # Exit code 2: a release before 0.8.0.
+      failed_when: longspan_decks.rc not in [0, 2]
+      register: longspan_decks
+
+    - name: Refuse to destroy the decks
+      when: longspan_decks.rc == 0
+      ansible.builtin.assert:
+        that: longspan_decks.stdout | from_json == []
+        fail_msg: >-
+          {{ id }} has the only copy of decks of slides.
+          Move them with `longspan recording move --from-edge {{ id }} --to STORE`, or set longspan_force=true to lose them.
+        quiet: true

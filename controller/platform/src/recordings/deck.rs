@@ -10,16 +10,15 @@ use longspan_proto::{
 use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
+use super::recording::Move;
 use crate::jobs::{
     WORKING,
     placement::{Edge, Edges, Need},
 };
 
 pub(super) const DAY_MS: u64 = 24 * 3_600_000;
-/// How long a deck is kept after it was last shown: a weekly class may skip a week.
-const SHOWN_KEPT_MS: u64 = 15 * DAY_MS;
-/// The same if it was never shown: as long as a room that is created for a later class.
-const UNUSED_KEPT_MS: u64 = 180 * DAY_MS;
+/// How long a deck is kept after it was added or last shown: longer than any school holiday.
+const KEPT_MS: u64 = 180 * DAY_MS;
 /// An upload that has not ended by then was abandoned. Its edge gives up earlier.
 const UPLOAD_MS: u64 = 2 * 3_600_000;
 /// The edges that another one is told to ask.
@@ -45,6 +44,12 @@ pub struct Deck {
     pub deleted_ms: u64,
     /// The edge that deletes its pages.
     pub worker: Option<NodeId>,
+    /// Its second place, while it is being moved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<Box<Move>>,
+    /// Why its last move was given up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub move_failure: Option<String>,
     /// Its pages are gone, and so it is not stored.
     #[serde(skip)]
     pub is_purged: bool,
@@ -55,7 +60,12 @@ impl Resource for Deck {
     const KEYS: &[&str] = &["decks/{}"];
     /// The leader keeps them in memory, about 400 bytes each.
     const LIMIT: Limit = Limit::shared(500_000, "decks of slides", "delete unused ones");
+    const VERSION: u32 = 2;
     type Id = String;
+
+    fn version(&self) -> u32 {
+        if self.moving.is_some() { 2 } else { 1 }
+    }
 
     fn tenant(&self, _: &String) -> Option<Tenant> {
         Some(self.tenant.clone())
@@ -67,6 +77,7 @@ impl Resource for Deck {
 
     fn indexes(&self, _: &String) -> Vec<String> {
         match self.deleted_ms {
+            0 if self.moving.is_some() => vec![self.name().to_string(), WORKING.into()],
             0 => vec![self.name().to_string()],
             _ => vec![WORKING.into()],
         }
@@ -95,11 +106,15 @@ impl Deck {
         self.pages > 0 && self.deleted_ms == 0
     }
 
+    /// Whether its pages are read from this directory.
+    pub fn is_in(&self, directory: Option<&String>) -> bool {
+        self.store.is_none() && directory == Some(&self.directory)
+    }
+
     pub fn expires_ms(&self) -> u64 {
-        match (self.pages, self.used_ms) {
-            (0, _) => self.created_ms + UPLOAD_MS,
-            (_, 0) => self.created_ms + UNUSED_KEPT_MS,
-            (_, used_ms) => used_ms + SHOWN_KEPT_MS,
+        match self.pages {
+            0 => self.created_ms + UPLOAD_MS,
+            _ => self.created_ms.max(self.used_ms) + KEPT_MS,
         }
     }
 
@@ -161,7 +176,7 @@ impl Deck {
         }
     }
 
-    pub fn view(&self) -> api::Deck {
+    pub fn view(&self, edges: &Edges) -> api::Deck {
         api::Deck {
             id: self.id.clone(),
             tenant: self.tenant.to_string(),
@@ -173,6 +188,8 @@ impl Deck {
             country: self.country.clone(),
             created_ms: self.created_ms,
             expires_ms: self.expires_ms(),
+            is_moving: self.moving.is_some(),
+            problems: Vec::from_iter(self.problem(edges)),
         }
     }
 }

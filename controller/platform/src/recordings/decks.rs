@@ -29,8 +29,9 @@ use crate::{
     },
 };
 
+/// Enough for three new decks a day until the first ones expire.
 // limit: decks of slides | room | A further one is refused
-const MAX_PER_ROOM: usize = 50;
+const MAX_PER_ROOM: usize = 600;
 /// How often expired decks are looked for.
 const EXPIRY_CHECK: Duration = Duration::from_secs(60);
 
@@ -38,19 +39,52 @@ const EXPIRY_CHECK: Duration = Duration::from_secs(60);
 pub struct Decks(pub(crate) Recordings);
 
 impl Decks {
-    /// The decks of a room, of a tenant, or all; by ID.
+    /// The decks of a room, of a tenant, or all; by ID. `only_on`: those whose only copy is on this edge.
     pub async fn list(
         &self,
         tenant: Option<&Tenant>,
         room: Option<&RoomName>,
+        only_on: Option<&NodeId>,
     ) -> Result<Vec<api::Deck>, Error> {
+        let directory = match only_on {
+            Some(edge) => self.0.own_directory(edge).await?,
+            None => None,
+        };
         let all = self.0.decks.read().await?;
         let found = match room {
             Some(room) => all.find(&room.to_string()),
             None => all.of_tenant(tenant),
         };
-        let listed = found.filter(|(_, deck)| deck.is_listed());
-        Ok(listed.map(|(_, deck)| deck.view()).collect())
+        let is_wanted =
+            |deck: &Deck| deck.is_listed() && (only_on.is_none() || deck.is_in(directory.as_ref()));
+        let listed = Vec::from_iter(
+            found
+                .map(|(_, deck)| deck)
+                .filter(|deck| is_wanted(deck))
+                .cloned(),
+        );
+        drop(all);
+        Ok(listed.iter().map(|deck| self.view(deck)).collect())
+    }
+
+    /// A deck of this tenant, or of any.
+    pub async fn get(&self, id: &String, tenant: Option<&Tenant>) -> Result<api::Deck, Error> {
+        Ok(self.view(&*self.listed(id, tenant).await?))
+    }
+
+    pub(super) async fn listed(
+        &self,
+        id: &String,
+        tenant: Option<&Tenant>,
+    ) -> Result<Arc<Deck>, Error> {
+        let found = self.0.decks.read().await?.get(id).cloned();
+        found
+            .filter(|deck| deck.is_listed() && tenant.is_none_or(|own| *own == deck.tenant))
+            .ok_or_else(|| not_found(id))
+    }
+
+    fn view(&self, deck: &Deck) -> api::Deck {
+        self.0.board.edges(|edges| deck.view(edges))
     }
 
     /// Has the pages of a deck deleted, if `is_own`. Edges refuse them within seconds.
@@ -66,8 +100,7 @@ impl Decks {
                 .decks
                 .get(tx, id)?
                 .filter(|deck| is_own(deck) && deck.deleted_ms == 0);
-            let found =
-                found.ok_or_else(|| Error::NotFound(format!("deck {}", id.escape_debug())))?;
+            let found = found.ok_or_else(|| not_found(id))?;
             if found.pages > 0 {
                 tx.audit(
                     author,
@@ -91,7 +124,7 @@ impl Decks {
         author: &Author,
     ) -> Result<api::Deck, Error> {
         let is_own = |deck: &Deck| tenant.is_none_or(|own| *own == deck.tenant);
-        Ok(self.remove(id, is_own, author).await?.view())
+        Ok(self.view(&self.remove(id, is_own, author).await?))
     }
 
     /// Answers an edge, which has authorized the user.
@@ -236,6 +269,8 @@ impl Decks {
             used_ms: 0,
             deleted_ms: 0,
             worker: None,
+            moving: None,
+            move_failure: None,
             is_purged: false,
         };
         let Some(own) = own
@@ -334,7 +369,7 @@ impl Decks {
     /// Whether pages of a tenant, or of one of its rooms, still have to be deleted.
     pub(crate) fn is_deleting(&self, tenant: &str, room: &str) -> Result<bool, Error> {
         let all = self.0.decks.view()?;
-        let mut deleted = all.find(WORKING);
+        let mut deleted = all.find(WORKING).filter(|(_, deck)| deck.deleted_ms > 0);
         Ok(deleted
             .any(|(_, deck)| *deck.tenant == *tenant && (room.is_empty() || *deck.room == *room)))
     }
@@ -369,6 +404,10 @@ impl Decks {
     }
 }
 
+pub(super) fn not_found(id: &str) -> Error {
+    Error::NotFound(format!("deck {}", id.escape_debug()))
+}
+
 impl Work for Deck {
     fn room(&self) -> RoomName {
         self.name()
@@ -381,7 +420,7 @@ impl Work for Deck {
     fn delivered(&mut self, _: &api::RoomEvent, _: &str) {}
 }
 
-/// The work is the deletion of pages.
+/// The work is to move and delete pages.
 impl Feature for Decks {
     type Work = Deck;
 
@@ -394,6 +433,12 @@ impl Feature for Decks {
     }
 
     fn advance(&self, deck: &mut Deck, room: &RoomActivity, _: &Round) -> Result<bool, Error> {
+        self.0
+            .board
+            .edges(|edges| deck.advance_move(room, edges, unix_ms()));
+        if deck.deleted_ms == 0 {
+            return Ok(false);
+        }
         // A recording copies the slides that it shows when it is finished.
         let is_needed = of_room(&*self.0.all.view()?, &deck.name()).any(|recording| {
             let progress = &recording.progress;
@@ -410,7 +455,7 @@ impl Feature for Decks {
             let worker = deck.worker.as_ref().and_then(|edge| edges.get(edge));
             let worker = worker.filter(|edge| !edge.is_lost);
             let status = worker.and_then(|edge| edge.status(&deck.id));
-            deck.is_purged = status.is_some_and(|status| status.is_done)
+            deck.is_purged = (status.is_some_and(|status| status.is_done) && deck.moving.is_none())
                 || unix_ms() > deck.deleted_ms + GONE_MS;
             if worker.is_none() && !is_needed {
                 deck.worker =
@@ -432,22 +477,25 @@ impl Feature for Decks {
         tracing::debug!(
             deck = after.id,
             is_purged = after.is_purged,
-            "deleting slides"
+            "moving or deleting slides"
         );
     }
 
     fn jobs(&self, deck: &Deck, round: &Round) -> Result<Vec<(NodeId, Job)>, Error> {
-        let bucket = stores::bucket(
-            &*self.0.stores.view()?,
-            deck.store.as_ref(),
-            round.cipher.as_ref(),
-        );
-        let job = deck.worker.clone().zip(bucket.ok()).map(|(edge, bucket)| {
+        let all = self.0.stores.view()?;
+        let bucket = |store: &Option<String>| {
+            stores::bucket(&all, store.as_ref(), round.cipher.as_ref()).ok()
+        };
+        let moving = deck.moving.as_ref();
+        let transfer =
+            moving.and_then(|other| deck.move_job([bucket(&deck.store)?, bucket(&other.store)?]));
+        let bucket = bucket(&deck.store);
+        let job = deck.worker.clone().zip(bucket).map(|(edge, bucket)| {
             let (id, place, pages) = (deck.id.clone(), Some(deck.place(bucket)), deck.pages);
             let task = Some(Task::DeleteDeck(DeleteDeck { place, pages }));
             (edge, Job { id, task })
         });
-        Ok(Vec::from_iter(job))
+        Ok(job.into_iter().chain(transfer).collect())
     }
 
     fn report(&self, _: &[(Arc<Deck>, Option<RoomActivity>)]) {}

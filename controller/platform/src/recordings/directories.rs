@@ -1,4 +1,4 @@
-//! Which edge has the only copy of which recordings. An edge is down when it is removed, so its directory is remembered.
+//! Which edge has the only copy of which recordings and decks. An edge is down when it is removed, so its directory is remembered.
 
 use longspan_api as api;
 use longspan_proto::ids::NodeId;
@@ -108,6 +108,19 @@ impl Recordings {
         self.page(page, limit).await
     }
 
+    /// An edge's directory, unless another edge has it too.
+    pub(super) async fn own_directory(&self, edge: &NodeId) -> Result<Option<String>, Error> {
+        let stored = self.directories.read().await?.get(edge).cloned();
+        Ok(self.board.edges(|edges| {
+            let reported = || edges.get(edge).map(|edge| edge.directory());
+            let id = stored
+                .as_ref()
+                .map(|stored| &*stored.id)
+                .or_else(reported)?;
+            (!is_shared(id, edge, edges)).then(|| id.to_owned())
+        }))
+    }
+
     /// What would be lost with an edge's disk, if anything.
     pub async fn loss_with(&self, edge: &NodeId) -> Result<Option<String>, Error> {
         let page = self.list_only_on(edge, Query::default(), NAMED).await?;
@@ -116,9 +129,21 @@ impl Recordings {
         if page.next.is_some() {
             names += &format!(" and more (longspan recording ls --only-on {edge})");
         }
-        Ok((!names.is_empty()).then(|| {
+        let mut lost =
+            Vec::from_iter((!names.is_empty()).then(|| format!("these recordings: {names}")));
+        let directory = self.own_directory(edge).await?;
+        let decks = (self.decks.read().await?.all())
+            .filter(|(_, deck)| deck.is_listed() && deck.is_in(directory.as_ref()))
+            .count();
+        if decks > 0 {
+            lost.push(format!(
+                "decks of slides ({decks}; longspan deck ls --only-on {edge})"
+            ));
+        }
+        let lost = lost.join(", and of ");
+        Ok((!lost.is_empty()).then(|| {
             format!(
-                "{edge} has the only copy of these recordings: {names}; while it runs, move them with longspan recording move \
+                "{edge} has the only copy of {lost}; while it runs, move them with longspan recording move \
                  --from-edge {edge} --to STORE"
             )
         }))

@@ -10,6 +10,7 @@
 
 mod adoption;
 mod deck;
+mod deck_moves;
 mod decks;
 mod directories;
 mod egress;

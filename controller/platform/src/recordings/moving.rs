@@ -19,7 +19,16 @@ use crate::{
 };
 
 /// The old copy stays for this long, by which all edges have learnt of the new one.
-const OVERLAP_MS: u64 = 10_000;
+pub(super) const OVERLAP_MS: u64 = 10_000;
+
+impl Move {
+    /// The edge and the ID of the job that moves this recording or deck.
+    pub(super) fn job_id(&self, moved: &str) -> Option<(&NodeId, String)> {
+        let worker = self.worker.as_ref()?;
+        let id = format!("{moved}/move/{}/{}", worker.since_ms, self.unwanted_ms);
+        Some((&worker.edge, id))
+    }
+}
 
 impl Recording {
     /// What the edge that moves it requires.
@@ -41,10 +50,7 @@ impl Recording {
     }
 
     fn move_job_id(&self) -> Option<(&NodeId, String)> {
-        let other = self.progress.moving.as_ref()?;
-        let worker = other.worker.as_ref()?;
-        let id = format!("{}/move/{}/{}", self.id, worker.since_ms, other.unwanted_ms);
-        Some((&worker.edge, id))
+        self.progress.moving.as_ref()?.job_id(&self.id)
     }
 
     /// Its job, with the buckets of the recording and of its second place.
@@ -52,7 +58,12 @@ impl Recording {
         let (edge, id) = self.move_job_id()?;
         let [from, to] = buckets.map(|bucket| Some(self.stored(bucket)));
         let deletes = self.progress.moving.as_ref()?.unwanted_ms > 0;
-        let task = Some(Task::Transfer(Transfer { from, to, deletes }));
+        let task = Some(Task::Transfer(Transfer {
+            from,
+            to,
+            deletes,
+            pages: 0,
+        }));
         Some((edge.clone(), Job { id, task }))
     }
 

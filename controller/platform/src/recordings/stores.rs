@@ -299,7 +299,7 @@ impl Recordings {
         let decks = self.decks.read().await?;
         Ok(decks
             .all()
-            .filter(|(_, deck)| deck.store.as_deref() == Some(store))
+            .filter(|(_, deck)| deck.uses(Some(store)))
             .count())
     }
 
@@ -420,7 +420,7 @@ impl Recordings {
             }
             if decks > 0 {
                 return Err(Error::Refused(format!(
-                    "store {name} has decks of slides ({decks}); first delete them with longspan deck rm"
+                    "store {name} has decks of slides ({decks}); first move them with longspan recording move --from-store, or delete them with longspan deck rm"
                 )));
             }
             tx.audit(author, Store::KIND, name, "removed");

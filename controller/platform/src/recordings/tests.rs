@@ -24,6 +24,8 @@ use crate::jobs::placement::{Edge, Edges};
 use longspan_core::state::jobs::{JobEdge, RoomActivity, StreamClaim};
 use longspan_store::decode;
 
+mod deck_moves;
+
 const STEP_MS: u64 = 500;
 const COUNTRIES: [&str; 3] = ["CN", "SG", "DE"];
 
@@ -441,7 +443,7 @@ fn a_stored_deck_opens_expires_after_its_last_use_and_is_read_in_its_country() {
         ("分数", 60, 1_000 + 180 * DAY_MS)
     );
     deck.used_ms = 5_000;
-    assert_eq!(deck.expires_ms(), 5_000 + 15 * DAY_MS);
+    assert_eq!(deck.expires_ms(), 5_000 + 180 * DAY_MS);
 
     let World {
         mut edges, room, ..

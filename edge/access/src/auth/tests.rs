@@ -1,4 +1,5 @@
 use jsonwebtoken::{EncodingKey, Header};
+use longspan_proto::wire::envelope::Class;
 use serde_json::{Value, json};
 
 use super::*;
@@ -212,4 +213,56 @@ fn a_past_nbf_stands_in_for_a_missing_iat() {
     let mut both = with("nbf", json!(NOW));
     both["iat"] = json!(NOW - 9);
     assert_eq!(issued_ms(both), (NOW - 9) * 1_000);
+}
+
+fn with_role(role: &str) -> Value {
+    with("video", json!({"room": "math", "role": role}))
+}
+
+#[test]
+fn a_role_expands_to_grants() {
+    for (role, teaches) in [("teacher", true), ("assistant", true), ("student", false)] {
+        let access = admit(with_role(role), Verb::Watch).unwrap();
+        assert_eq!((access.can_publish, access.is_admin), (teaches, teaches));
+        assert_eq!(admit(with_role(role), Verb::Present).is_ok(), teaches);
+        let may_set = |key: &str| {
+            let topic = key.split('/').next().unwrap();
+            access.grants.check(Class::State, topic, Some(key)).is_ok()
+        };
+        for key in
+            "board/page room/chat stage/ben poll/open breakout/open caption/en hand/ben vote/ben"
+                .split(' ')
+        {
+            assert_eq!(may_set(key), teaches, "{role}: {key}");
+        }
+        assert!(may_set("hand/teacher-7") && may_set("vote/teacher-7"));
+        assert!(!may_set("quiz/1") && !may_set("chat/1"));
+        assert_eq!(access.grants.check(Class::Log, "chat", None), Ok(()));
+    }
+}
+
+#[test]
+fn claims_override_a_role_and_add_to_its_messages() {
+    let changed = |role, name: &str, value: bool| {
+        let mut claims = with_role(role);
+        claims["video"][name] = value.into();
+        claims["messages"] = json!({"publish": [{"topic": "quiz"}]});
+        admit(claims, Verb::Join)
+    };
+    assert!(!changed("teacher", "roomAdmin", false).unwrap().is_admin);
+    assert!(changed("teacher", "roomJoin", false).is_err());
+    let student = changed("student", "canPublish", true).unwrap();
+    let may_send = |topic| student.grants.check(Class::Log, topic, None).is_ok();
+    assert!(student.can_publish && may_send("quiz") && may_send("chat") && !may_send("board"));
+}
+
+#[test]
+fn an_unknown_role_is_refused_unless_the_token_needs_none() {
+    let own = admit(with("video.role", json!("host")), Verb::Join).unwrap();
+    assert!(own.role.is_none() && own.can_publish);
+    let mut claims = with("video.role", json!("Student"));
+    claims["video"]["roomJoin"].take();
+    let denied = admit(claims, Verb::Join).unwrap_err();
+    let why = r#"video.role: unknown role "Student"; expected teacher, assistant or student"#;
+    assert_eq!(denied, invalid(why));
 }

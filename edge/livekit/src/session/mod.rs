@@ -303,9 +303,11 @@ impl Session {
                     &self.permit.access.grants,
                 ) {
                     Ok(Some(packet)) => {
-                        self.bridge
-                            .copy(&packet.0, &self.own, self.announced.participants());
-                        self.seat.send(packet.0);
+                        let others = self.announced.participants();
+                        match self.bridge.copy(&packet.0, &self.own, others) {
+                            Ok(()) => self.seat.send(packet.0),
+                            Err(why) => rejected(why.slug()),
+                        }
                     }
                     Ok(None) => {}
                     Err(slug) => rejected(slug),

@@ -102,6 +102,18 @@ async fn record(backbone: &Backbone, room: &str, file: &Path) -> String {
     text(&ready["id"]).to_owned()
 }
 
+/// The header of a WebP image of one pixel.
+const SLIDE: &str = "RIFF\x16\0\0\0WEBPVP8X\n\0\0\0\0\0\0\0\0\0\0\0\0\0";
+
+/// Adds a deck of two pages, and returns its ID.
+async fn add_deck(edge: &str) -> String {
+    let page = format!("--b\r\ncontent-disposition: form-data; name=\"page\"\r\n\r\n{SLIDE}\r\n");
+    let request = http::Request::new("POST", &format!("{edge}/rooms/math/decks"))
+        .header("content-type", "multipart/form-data; boundary=b")
+        .body(format!("{page}{page}--b--\r\n"));
+    text(&request.send().await.unwrap().json()["id"]).to_owned()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_with_the_only_copy_is_not_removed_until_that_is_moved() {
     let (folder, s3) = (TempDir::new().unwrap(), S3::new().await);
@@ -111,7 +123,11 @@ async fn an_edge_with_the_only_copy_is_not_removed_until_that_is_moved() {
     run(&backbone, "recording policy --auto on");
     let file = lesson(folder.path().join("lesson.flv"), 4, "64x64", 1);
     let id = record(&backbone, "math", &file).await;
+    let deck = add_deck(&backbone.region("hk").http).await;
+    assert_eq!(run(&backbone, "deck ls --only-on hk-edge-1")[0]["id"], deck);
+    assert_eq!(run(&backbone, "deck ls --only-on sg-edge-1"), json!([]));
     let plan = run(&backbone, "node drain hk-edge-1 --dry-run");
+    assert!(text(&plan["warnings"][0]).contains("slides (1;"), "{plan}");
     assert!(text(&plan["warnings"][0]).contains(&id), "{plan}");
     assert_eq!(
         run(&backbone, "node drain sg-edge-1 --dry-run")["warnings"],
@@ -122,7 +138,9 @@ async fn an_edge_with_the_only_copy_is_not_removed_until_that_is_moved() {
 
     s3.configure(&backbone, SECRET);
     let moved = run(&backbone, "recording move --from-edge hk-edge-1 --to main");
-    assert_eq!(moved, json!({"moved": [id]}));
+    assert_eq!(moved, json!({"moved": [id], "moved_decks": [deck]}));
+    let page = format!("{}/rooms/math/decks/{deck}/2", backbone.region("hk").http);
+    assert_eq!(get(page).await, SLIDE);
     assert!(!own.join("default").exists());
     assert_eq!(
         run(&backbone, "node drain hk-edge-1 --dry-run")["warnings"],
@@ -150,8 +168,10 @@ async fn an_edge_with_the_only_copy_is_not_removed_until_that_is_moved() {
             secret.display()
         ),
     );
-    let (code, _, errors) = backbone.run(&["recording", "move", &id, "--to", "alias"]);
-    assert!(code == 1 && errors.contains("the same place"), "{errors}");
+    for id in [&id, &deck] {
+        let (code, _, errors) = backbone.run(&["recording", "move", id, "--to", "alias"]);
+        assert!(code == 1 && errors.contains("the same place"), "{errors}");
+    }
 
     let origin = backbone.region("sg").http["http://".len()..].parse();
     let nginx = crate::system::tenants::cdn::Nginx::start([origin.unwrap(); 2]).await;

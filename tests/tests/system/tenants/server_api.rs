@@ -88,6 +88,14 @@ async fn every_state_of_a_token_is_checked_and_the_audit_log_names_users() {
     (foreign["iss"], foreign["tenant"]) = (south.key["id"].clone(), json!("north"));
     let mut other_room = class.admin_claims(Some("ma"));
     other_room["video"] = json!({"room": "art", "roomAdmin": true});
+    let with_role = |role: &str| {
+        let mut claims = class.admin_claims(Some("ma"));
+        claims["video"] = json!({"room": "math", "role": role});
+        class.school.sign(&claims)
+    };
+    for (role, status) in [("assistant", 200), ("student", 403), ("host", 403)] {
+        assert_eq!(class.call(&with_role(role), "GetParticipant").await, status);
+    }
     for (state, token, status) in [
         ("an operator's", operator.token, 401),
         ("forged", forged, 401),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::Transcoding;
 use longspan_proto::{
-    features::{RECORDING, RECORDING_PACKS, SLIDES, TRANSCODING},
+    features::{Feature, RECORDING, RECORDING_PACKS, SLIDES, TRANSCODING},
     ids::{BootId, Generation, NodeId, Region, RoomName, Stream},
     wire::Role,
 };
@@ -136,15 +136,20 @@ fn job_nodes(state: &State) -> impl Iterator<Item = &Node> {
 
 /// A controller or edge that does not know recordings of format 2, nor what came with them.
 pub fn node_without_packs(state: &State) -> Option<NodeId> {
+    job_node_without(state, RECORDING_PACKS)
+}
+
+/// A controller, or an edge that takes jobs, that lacks a feature.
+pub fn job_node_without(state: &State, feature: Feature) -> Option<NodeId> {
     let edges = state
         .nodes
         .values()
         .filter(|node| !node.is_relay() && !node.is_tenant_edge());
     let edge = edges
         .map(|node| &node.info)
-        .find(|info| !RECORDING_PACKS.is_in(info.features));
+        .find(|info| !feature.is_in(info.features));
     (edge.map(|info| info.id.clone()))
-        .or_else(|| state.nodes.controller_without(&state.cx, RECORDING_PACKS))
+        .or_else(|| state.nodes.controller_without(&state.cx, feature))
 }
 
 /// Refuses settings of transcoding while a controller would drop them.

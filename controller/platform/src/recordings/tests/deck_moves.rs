@@ -1,0 +1,93 @@
+//! A deck on its way from the store `main` to `new`.
+
+use longspan_api::RecordingStore;
+use longspan_proto::features::DECK_MOVES;
+use longspan_store::Resource;
+
+use super::*;
+
+const NOW_MS: u64 = 100_000;
+
+fn moving() -> Deck {
+    serde_json::from_str(include_str!("../deck-v2.json")).unwrap()
+}
+
+fn store(name: &str, tenant: &str) -> RecordingStore {
+    let store = serde_json::json!({"name": name, "tenant": tenant, "country": "DE",
+        "endpoint": "", "bucket": "", "prefix": "", "region": "", "virtual_hosted": false, "access_key": ""});
+    serde_json::from_value(store).unwrap()
+}
+
+/// Runs a move to its end, and returns its jobs. Each ends with `error`.
+fn finish(deck: &mut Deck, error: &str) -> Vec<String> {
+    let (
+        World {
+            mut edges, room, ..
+        },
+        mut jobs,
+    ) = (World::new(), Vec::new());
+    edges.last_entry().unwrap().get_mut().info.features = u64::MAX;
+    for second in 0..20 {
+        deck.advance_move(&room, &edges, NOW_MS + second * 1_000);
+        let Some((edge, job)) = deck.move_job([None, None]) else {
+            continue;
+        };
+        let deletes = matches!(job.task, Some(Task::Transfer(task)) if task.deletes);
+        let verb = if deletes { "delete" } else { "copy to" };
+        let store = deck.moving.clone().unwrap().store.unwrap();
+        jobs.push(format!("{second} s: {verb} {store}"));
+        let edge = edges.get_mut(&edge).unwrap();
+        assert!(DECK_MOVES.is_in(edge.info.features));
+        edge.report.as_mut().unwrap().jobs = vec![JobStatus {
+            id: job.id,
+            is_done: true,
+            error: error.into(),
+            ..JobStatus::default()
+        }];
+    }
+    assert_eq!((&deck.moving, deck.version()), (&None, 1));
+    jobs
+}
+
+#[test]
+fn the_old_pages_are_deleted_once_edges_know_the_new_ones() {
+    let mut deck = moving();
+    assert!(deck.uses(Some("main")) && deck.uses(Some("new")) && deck.version() == 2);
+    assert_eq!(
+        finish(&mut deck, ""),
+        ["0 s: copy to new", "11 s: delete main"]
+    );
+    assert_eq!((deck.store.as_deref(), &*deck.country), (Some("new"), "DE"));
+}
+
+#[test]
+fn a_failed_copy_deletes_nothing() {
+    let mut deck = moving();
+    assert_eq!(finish(&mut deck, "the same place"), ["0 s: copy to new"]);
+    let view = deck.view(&Edges::new());
+    assert_eq!(view.store.as_deref(), Some("main"));
+    assert_eq!(view.problems, ["it cannot be moved: the same place"]);
+}
+
+#[test]
+fn a_deletion_or_a_cancellation_removes_the_copy() {
+    let (mut deleted, mut cancelled, room) = (moving(), moving(), RoomActivity::default());
+    deleted.delete(NOW_MS);
+    cancelled
+        .begin_move(&store("main", "north"), &room, NOW_MS)
+        .unwrap();
+    for mut deck in [deleted, cancelled] {
+        assert_eq!(finish(&mut deck, ""), ["10 s: delete new"]);
+    }
+}
+
+#[test]
+fn a_deck_stays_with_its_tenant_and_within_its_residency() {
+    let (mut deck, mut room) = (moving(), RoomActivity::default());
+    room.countries.insert("SG".into());
+    deck.moving = None;
+    for (tenant, why) in [("south", "another tenant's"), ("north", "residency")] {
+        let refused = deck.begin_move(&store("new", tenant), &room, NOW_MS);
+        assert!(refused.unwrap_err().contains(why));
+    }
+}
