@@ -29,8 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one of several controllers has to show that it has a leader.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Largest accepted response, in bytes. The directory of thousands of nodes is smaller.
-const MAX_ANSWER: usize = 32 << 20;
+/// Largest accepted response, in bytes. A page of a recording's messages can have a room's state of 13 MB several times.
+const MAX_ANSWER: usize = 256 << 20;
 
 /// An HTTP response.
 pub struct Answer {

@@ -92,7 +92,7 @@ pub struct RecordingExport {
     pub percent: u32,
     /// The file's size once it is ready.
     pub bytes: u64,
-    /// Why it waits or has failed.
+    /// Why it waits or has failed, or what a ready file lacks.
     #[schema(required)]
     pub problem: Option<String>,
 }

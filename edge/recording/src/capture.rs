@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{
     sync::watch,
-    task::JoinSet,
+    task::{JoinSet, spawn_blocking},
     time::{Instant, interval, sleep, sleep_until},
 };
 
@@ -42,6 +42,10 @@ const LEAD: u64 = 3_600_000_000;
 const TICK: Duration = Duration::from_secs(1);
 /// Messages are written sooner when they have this many bytes.
 const MAX_BUFFERED: usize = 1 << 20;
+/// Snapshots are a page apart for each this many of their bytes, up to a number of pages. A full board would otherwise take as
+/// much storage as the video.
+const SNAPSHOT_BYTES: u64 = 512 << 10;
+const SNAPSHOT_PAGES: u64 = 5;
 
 /// How long frames and messages from before the end are waited for.
 const LINGER: Duration = Duration::from_millis(600);
@@ -283,8 +287,7 @@ impl Capture {
                         self.flush(&mut buffer).await;
                     }
                     if needs_snapshot {
-                        let newest_ms = self.snapshot(&follower).await;
-                        snapshot_due_ms = newest_ms.max(self.started_ms).max(unix_ms()) + PAGE_MS;
+                        snapshot_due_ms = self.snapshot(&follower).await;
                     }
                 }
             }
@@ -299,18 +302,28 @@ impl Capture {
         self.store_messages(buffer, false).await;
     }
 
-    /// Returns the time of the newest message in it.
+    /// Returns when the next one is due.
     async fn snapshot(&self, follower: &Follower) -> u64 {
         let mut room = follower.snapshot();
         room.history.retain(|it| it.at >= self.started_ms);
-        let line = json!({"t": "state", "at": room.at, "seq": room.seq, "state": room.state, "history": room.history});
+        let at = room.at;
+        let write = move || {
+            let line = json!({"t": "state", "at": at, "seq": room.seq, "state": room.state, "history": room.history});
+            format!("{line}\n").into_bytes()
+        };
+        let Ok(lines) = spawn_blocking(write).await else {
+            return 0;
+        };
+        let pages = (lines.len() as u64)
+            .div_ceil(SNAPSHOT_BYTES)
+            .min(SNAPSHOT_PAGES);
         let buffer = Buffer {
-            lines: format!("{line}\n").into(),
-            times: Some((room.at, room.at)),
+            lines,
+            times: Some((at, at)),
             seqs: None,
         };
         self.store_messages(buffer, true).await;
-        room.at
+        at.max(self.started_ms).max(unix_ms()) + pages * PAGE_MS
     }
 
     async fn flush(&self, buffer: &mut Buffer) {

@@ -24,7 +24,7 @@ const HEIGHT: u32 = 720;
 const ATTEMPTS: usize = 12;
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Returns the size of the file. `folder` takes temporary files.
+/// Returns the size of the file, and leaves what that lacks as the job's error. `folder` takes temporary files.
 pub async fn export(
     mut archive: Archive,
     ffmpeg: &Ffmpeg,
@@ -83,6 +83,7 @@ pub async fn export(
             .await
             .map_err(|why| format!("cannot copy it to the requested bucket: {why}"))?;
     }
+    job.set_error(composed.problems.join("; "));
     Ok(export.bytes)
 }
 

@@ -7,7 +7,7 @@ use longspan_media::captions::{Caption, MAX_LANGUAGES, language_of};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{decks::parse_slide, pages::Line};
+use crate::{decks::parse_slide, ink::Ink, pages::Line};
 
 /// The path of an [`Outline`].
 pub const OUTLINE: &str = "outline.json";
@@ -16,9 +16,9 @@ pub const OUTLINE: &str = "outline.json";
 const TURNS: usize = 20_000;
 const POLLS: usize = 1_000;
 const CAPTIONS: usize = 200_000;
-const COORDINATES: usize = 10_000_000;
+const VIEWS: usize = 300_000;
 const NAMES: usize = 20_000;
-/// The characters of a question, and of a text on the board.
+/// The characters of a question, of a name, and of a sheet.
 const TEXT: usize = 500;
 
 /// What a player needs of all messages before it has read them.
@@ -57,41 +57,51 @@ pub struct Poll {
     pub question: String,
 }
 
-/// The board was turned to a page.
+/// The board was turned to a page, or put away.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Turn {
     /// When.
     pub at_ms: u64,
     /// What the keys of its strokes name it.
     pub sheet: String,
-    /// `DECK/PAGE`; none: it is blank.
+    /// `DECK/PAGE`; none: it is blank or hidden.
     pub slide: Option<String>,
+    /// None: no page is chosen, so it is shown while it has strokes.
+    pub is_shown: Option<bool>,
 }
 
-/// A line or a text, in 1/10,000 of the board's width.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-pub struct Stroke {
-    /// x and y alternate.
-    pub points: Vec<f32>,
-    /// As in CSS.
-    pub color: String,
-    /// Of the line, or the size of the font.
+/// A part of a page, in 1/10,000 of its width.
+#[derive(Debug, Clone, Copy, PartialEq, Deserialize)]
+pub struct View {
+    /// Its left edge.
+    pub x: f32,
+    /// Its top edge.
+    pub y: f32,
+    /// At least 100.
     pub width: f32,
-    /// It stands at the first point, instead of a line.
-    #[serde(default)]
-    pub text: Option<String>,
-    /// When it was drawn, and when it was erased.
-    #[serde(skip)]
-    pub time: std::ops::Range<u64>,
+    /// At least 100.
+    pub height: f32,
+}
+
+impl View {
+    /// The whole page.
+    pub const PAGE: View = View {
+        x: 0.0,
+        y: 0.0,
+        width: 10_000.0,
+        height: 5_625.0,
+    };
 }
 
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub struct Lesson {
-    /// In order. Before the first, the board shows the blank page 1.
+    /// In order. Before the first, no page is chosen.
     pub turns: Vec<Turn>,
-    /// By sheet, in the order in which they were drawn.
-    pub strokes: BTreeMap<String, Vec<Stroke>>,
+    /// In order: from when the teacher shows a part of a sheet, or none.
+    pub views: Vec<(u64, Option<(String, View)>)>,
+    /// The strokes.
+    pub ink: Ink,
     /// By language.
     pub captions: BTreeMap<String, Vec<Caption>>,
     /// By member.
@@ -99,14 +109,13 @@ pub struct Lesson {
     polls: Vec<Poll>,
     poll_id: Value,
     has_strokes: bool,
-    coordinates: usize,
+    has_begun: bool,
     caption_count: usize,
-    /// The strokes on the board, by key: their bodies, and their places in `strokes`.
-    drawn: BTreeMap<String, (Value, usize)>,
 }
 
 impl Lesson {
-    /// One that also keeps the strokes.
+    /// One that also keeps the strokes and the views. Its first state holds from time 0, because an export begins with the key
+    /// frame before the recording's start.
     pub fn with_strokes() -> Lesson {
         Lesson {
             has_strokes: true,
@@ -118,36 +127,49 @@ impl Lesson {
     pub fn read(&mut self, page: &[u8]) {
         for line in Line::all(page) {
             if line.t == "state" {
-                self.replace(line.at, line.state);
+                let is_first = !std::mem::replace(&mut self.has_begun, true);
+                self.replace(
+                    if is_first && self.has_strokes {
+                        0
+                    } else {
+                        line.at
+                    },
+                    line.state,
+                );
             } else if let Some(key) = line.key.filter(|_| line.class == "state") {
                 self.add_caption(line.at, &key, &line.body);
-                self.set(line.at, &key, line.body);
+                self.set(line.at, &key, line.seq, &line.body);
             }
         }
     }
 
     fn replace(&mut self, at_ms: u64, mut state: BTreeMap<String, Value>) {
-        for key in self.drawn.keys().map(String::as_str).chain(["board/page"]) {
+        for key in self.ink.keys().chain(["board/page", "board/view"]) {
             state.entry(key.into()).or_default();
         }
         let mut entries = Vec::from_iter(state);
         entries.sort_by_key(|(_, entry)| entry["revision"].as_u64());
         for (key, entry) in entries {
-            self.set(at_ms, &key, entry["body"].clone());
+            self.set(at_ms, &key, entry["revision"].as_u64(), &entry["body"]);
         }
     }
 
-    fn set(&mut self, at_ms: u64, key: &str, body: Value) {
+    fn set(&mut self, at_ms: u64, key: &str, revision: Option<u64>, body: &Value) {
         let text = |value: &Value| Some(String::from_iter(value.as_str()?.chars().take(TEXT)));
         match key.split_once('/') {
-            Some(("board", "page")) => self.turn(at_ms, &body),
-            Some(("board", rest)) if self.has_strokes => {
-                let sheet = rest
-                    .strip_prefix("stroke/")
-                    .and_then(|rest| rest.split_once('/'));
-                sheet
-                    .into_iter()
-                    .for_each(|(sheet, _)| self.draw(at_ms, key, sheet, body.clone()));
+            Some(("board", "page")) => self.turn(at_ms, body),
+            Some(("board", "view")) if self.has_strokes => {
+                let view = View::deserialize(body)
+                    .ok()
+                    .filter(|view| view.width.min(view.height) >= 100.0);
+                let view = text(&body["sheet"]).zip(view);
+                let (last_ms, last) = self.views.last().unwrap_or(&(0, None));
+                if view != *last && self.views.len() < VIEWS {
+                    self.views.push((at_ms.max(*last_ms), view));
+                }
+            }
+            Some(("board", _)) if self.has_strokes => {
+                self.ink.set(at_ms, key, revision.unwrap_or(0), body)
             }
             Some(("poll", "open")) if body["id"] != self.poll_id && self.polls.len() < POLLS => {
                 self.polls
@@ -171,7 +193,12 @@ impl Lesson {
         let sheet = slide
             .as_ref()
             .map_or(page.to_string(), |_| format!("{deck}.{page}"));
-        if self.turns.last().map_or("1", |last| &last.sheet) != sheet && self.turns.len() < TURNS {
+        let is_shown = (!body.is_null()).then(|| body["hidden"] != true);
+        let last = self
+            .turns
+            .last()
+            .map_or(("1", None), |last| (&last.sheet, last.is_shown));
+        if last != (&sheet, is_shown) && self.turns.len() < TURNS {
             let at_ms = self
                 .turns
                 .last()
@@ -179,30 +206,9 @@ impl Lesson {
             self.turns.push(Turn {
                 at_ms,
                 sheet,
-                slide,
+                slide: slide.filter(|_| is_shown == Some(true)),
+                is_shown,
             });
-        }
-    }
-
-    fn draw(&mut self, at_ms: u64, key: &str, sheet: &str, body: Value) {
-        if self.drawn.get(key).is_some_and(|(known, _)| *known == body) {
-            return;
-        }
-        let erased = self.drawn.remove(key).zip(self.strokes.get_mut(sheet));
-        erased
-            .into_iter()
-            .for_each(|((_, at), strokes)| strokes[at].time.end = at_ms);
-        let stroke = Stroke::deserialize(&body)
-            .ok()
-            .filter(|stroke| stroke.points.len() >= 2);
-        if let Some(mut stroke) = stroke.filter(|_| self.coordinates < COORDINATES) {
-            stroke.text = stroke.text.map(|text| text.chars().take(TEXT).collect());
-            stroke.color.truncate(stroke.color.floor_char_boundary(16));
-            stroke.time = at_ms..u64::MAX;
-            self.coordinates += stroke.points.len() + stroke.text.as_ref().map_or(32, |_| TEXT);
-            let strokes = self.strokes.entry(sheet.into()).or_default();
-            self.drawn.insert(key.into(), (body, strokes.len()));
-            strokes.push(stroke);
         }
     }
 
@@ -296,7 +302,9 @@ mod tests {
         let mut lesson = Lesson::with_strokes();
         lesson.read(lines.map(|line| line.to_string()).join("\n").as_bytes());
         let times = Vec::from_iter(
-            lesson.strokes[&format!("{DECK}.2")]
+            lesson
+                .ink
+                .strokes(&format!("{DECK}.2"))
                 .iter()
                 .map(|stroke| stroke.time.clone()),
         );

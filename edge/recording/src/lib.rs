@@ -11,7 +11,7 @@
 //!
 //! [`decks`] keeps slides in the same stores. [`compose`] makes one MP4 file of a recording's replay.
 //!
-//! Pure: [`index`], [`lesson`], [`pack`], [`manifest`], [`gaps`], `playlist` and [`pages`].
+//! Pure: [`index`], [`ink`], [`lesson`], [`pack`], [`manifest`], [`gaps`], `playlist` and [`pages`].
 
 mod archive;
 mod cache;
@@ -26,6 +26,7 @@ mod export_copy;
 mod finish;
 pub mod gaps;
 pub mod index;
+pub mod ink;
 pub mod lesson;
 pub mod manifest;
 mod open;

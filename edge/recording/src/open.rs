@@ -21,7 +21,7 @@ use crate::{
     pages, playlist,
     replay_error::ReplayError,
     spool::Spool,
-    storage::found,
+    storage::{StoreError, found},
     timeline::{parts, placed},
 };
 
@@ -118,10 +118,10 @@ impl Open {
                     let archive = archive.clone();
                     async move { archive.page(number).await }
                 };
-                let text = numbers
-                    .map(page)
-                    .buffered(4)
-                    .map_ok(|it| pages::chat(&it).into());
+                let text = numbers.map(page).buffered(4).and_then(async |page| {
+                    let text = tokio::task::spawn_blocking(move || pages::chat(&page).into()).await;
+                    text.map_err(|why| StoreError::Failed(why.to_string()))
+                });
                 return Ok(Content::Text(text.err_into().boxed()));
             }
             [EXPORT] => {

@@ -1,7 +1,7 @@
 //! A recording's messages as JSON Lines: merges the recorders' objects into pages that begin with the room's state.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Write,
     ops::Range,
     time::{Duration, UNIX_EPOCH},
@@ -24,7 +24,7 @@ const SNAPSHOTS: usize = 2;
 pub(crate) struct Line {
     pub t: String,
     pub at: u64,
-    seq: Option<u64>,
+    pub seq: Option<u64>,
     from: String,
     pub class: String,
     topic: String,
@@ -32,6 +32,15 @@ pub(crate) struct Line {
     pub body: Value,
     pub state: BTreeMap<String, Value>,
     history: Vec<Value>,
+}
+
+/// What lines are sorted by. A snapshot can have many megabytes, so only one at a time is parsed further.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Head {
+    t: String,
+    at: u64,
+    seq: Option<u64>,
 }
 
 impl Line {
@@ -71,17 +80,27 @@ pub fn page(objects: &[impl AsRef<[u8]>], time: &Range<u64>) -> Vec<u8> {
     let texts = objects
         .iter()
         .flat_map(|it| it.as_ref().split(|byte| *byte == b'\n'));
-    let mut lines = BTreeMap::new();
+    let mut lines = BTreeSet::new();
     for text in texts {
-        if let Ok(line) = serde_json::from_slice::<Line>(text) {
+        if let Ok(head) = serde_json::from_slice::<Head>(text) {
             // Within a millisecond: ephemeral messages, then by number, and a snapshot after its last message.
-            lines.insert((line.at, line.seq, line.t == "state", text), line);
+            lines.insert((head.at, head.seq, head.t == "state", text));
         }
     }
+    let parse = |text| serde_json::from_slice::<Line>(text).ok();
     let (mut state, mut out) = (State::default(), Vec::new());
+    // A recorder's first snapshot is later than the start if the room was busy. Its older entries were there before.
+    let first = lines.iter().find(|it| it.2).filter(|it| it.0 >= time.start);
+    if let Some(first) = first.and_then(|it| parse(it.3)) {
+        state.state = first.state;
+        state
+            .state
+            .retain(|_, entry| entry["at"].as_u64().is_some_and(|at| at < time.start));
+    }
     let mut lines = lines
         .into_iter()
-        .take_while(|it| it.1.at < time.end)
+        .take_while(|it| it.0 < time.end)
+        .filter_map(|it| Some((it, parse(it.3)?)))
         .peekable();
     while let Some((_, line)) = lines.next_if(|it| it.1.at < time.start) {
         state.apply(line);

@@ -45,6 +45,8 @@ const MAX_DOWNLOADS: usize = 16;
 const HEADERS: usize = 4;
 /// Pages of messages that are kept. One of a recording in progress is made of up to a few hundred objects.
 const MAX_PAGES: usize = 64;
+/// A page counts once for each this many bytes.
+const PAGE_BYTES: usize = 2 << 20;
 /// Concurrent lookups of unknown links, which anybody can send.
 // limit: lookups of unknown replay links at once | node: none | Further ones wait
 const LOOKUPS: usize = 16;
@@ -248,8 +250,11 @@ impl Replays {
             number,
             archive.sources(number).len(),
         );
-        let page = self.pages.get_or_default(key);
-        Ok(page.get_or_try_init(|| archive.page(number)).await?.clone())
+        let cell = self.pages.get_or_default(key.clone());
+        let page = cell.get_or_try_init(|| archive.page(number)).await?.clone();
+        self.pages
+            .update_weighing(key, page.len().div_ceil(PAGE_BYTES), |_| Some(cell));
+        Ok(page)
     }
 
     async fn download(

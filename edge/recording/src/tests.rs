@@ -506,6 +506,22 @@ fn lines(page: &[u8]) -> Vec<Value> {
 }
 
 #[test]
+fn a_board_from_before_the_recording_is_whole_from_its_start() {
+    let bundle = json!({"at": 5, "body": {"order": 1, "strokes": vec!["AwCoGwMUV"; 25]}});
+    let mut state = Value::from_iter(
+        (0..2_000).map(|n| (format!("board/ink/{}/{n}", n % 200 + 1), bundle.clone())),
+    );
+    state["board/page"] = json!({"at": 30, "body": {"page": 2}});
+    let snapshot = json!({"t": "state", "at": 30, "state": state}).to_string();
+    let mut lesson = crate::lesson::Lesson::with_strokes();
+    lesson.read(&pages::page(&[snapshot], &(10..100)));
+    let strokes =
+        Vec::from_iter((1..=200).flat_map(|sheet| lesson.ink.strokes(&sheet.to_string())));
+    assert_eq!((strokes.len(), lesson.turns[0].at_ms), (50_000, 30));
+    assert!(strokes.iter().all(|stroke| stroke.time == (0..u64::MAX)));
+}
+
+#[test]
 fn a_page_begins_with_the_state_and_has_each_message_once() {
     let message = |seq: u64, class: &str, key: Option<&str>, body: Value| json!({"t": "ev", "seq": seq, "from": "li", "at": seq * 10, "class": class, "topic": "chat", "key": key, "body": body});
     let hello = message(2, "log", None, json!({"text": "one\nline", "name": "Li"}));

@@ -76,7 +76,7 @@ struct Export {
     percent: u32,
     /// The file's size once it is ready.
     bytes: u64,
-    /// Why it waits or has failed.
+    /// Why it waits or has failed, or what a ready file lacks.
     #[schema(required)]
     problem: Option<String>,
 }

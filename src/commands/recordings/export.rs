@@ -119,7 +119,10 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
             composed.missing_ms as f64 / 1e3
         );
     }
-    let made = json!({"file": file.to_string_lossy(), "duration_ms": composed.duration_ms, "bytes": composed.bytes});
+    for problem in &composed.problems {
+        eprintln!("longspan: warning: {problem}");
+    }
+    let made = json!({"file": file.to_string_lossy(), "duration_ms": composed.duration_ms, "bytes": composed.bytes, "problems": composed.problems});
     let text = format!(
         "{}: {}, {}\n",
         file.display(),

@@ -193,6 +193,10 @@ fn export_state(recording: &Recording) -> String {
     };
     let state = match export.state {
         ExportState::Running => format!("running, {} %", export.percent),
+        ExportState::Ready if export.problem.is_some() => format!(
+            "ready, {}; it is lesson.mp4 below a link, but incomplete",
+            megabytes(export.bytes)
+        ),
         ExportState::Ready => format!(
             "ready, {}; it is lesson.mp4 below a link",
             megabytes(export.bytes)

@@ -31,6 +31,9 @@ pub fn run(data: &[u8]) {
             .iter()
             .all(|shown| shown.start_ms <= shown.end_ms)
     );
+    let strokes = lesson.ink.strokes("1");
+    assert!(strokes.iter().all(|stroke| stroke.points.len() >= 2));
+    assert!(lesson.views.is_sorted_by_key(|(at_ms, _)| at_ms));
     for captions in lesson.captions.values() {
         let cues = spoken_cues(captions, 0);
         assert_eq!(webvtt("", &cues).matches("-->").count(), cues.len());

@@ -161,6 +161,7 @@ impl Recording {
         match (export.worker.take(), status.filter(|status| status.is_done)) {
             (Some(worker), Some(done)) if done.export_bytes > 0 => {
                 (export.number, export.bytes) = (worker.since_ms, done.export_bytes);
+                export.problem = Some(done.error.clone()).filter(|why| !why.is_empty());
             }
             (Some(worker), Some(done)) => {
                 export.failure = Some(format!("{}: {}", worker.edge, done.error))
@@ -211,7 +212,7 @@ impl Recording {
             .map(|status| status.error.clone())
             .filter(|why| !why.is_empty());
         let (state, percent, problem) = match export {
-            Export { bytes: 1.., .. } => (ExportState::Ready, 100, None),
+            Export { bytes: 1.., .. } => (ExportState::Ready, 100, export.problem.clone()),
             Export {
                 failure: Some(why), ..
             } => (ExportState::Failed, 0, Some(why.clone())),

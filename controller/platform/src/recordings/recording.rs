@@ -266,6 +266,9 @@ pub struct Export {
     pub bytes: u64,
     /// Why it has failed.
     pub failure: Option<String>,
+    /// What its file lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// The file that LiveKit's Egress has requested.

@@ -4,12 +4,16 @@ use std::fmt::Write;
 
 use longspan_media::MAX_TRANSCODED_PIXELS;
 
-use super::scenes::{Area, FRAME, RATE, Scene};
+use super::{
+    scenes::{Area, FRAME, RATE, Scene},
+    viewport::Viewport,
+};
 use crate::decks::Format;
 
 /// Files in the folder of the work.
 pub const SLIDE: &str = "slide";
-pub const DRAWING: &str = "drawing.ass";
+pub const STILL: &str = "still.ass";
+pub const MOVING: &str = "moving.ass";
 pub const SCENES: &str = "scenes.txt";
 pub const OUTPUT: &str = "lesson.mp4";
 
@@ -19,6 +23,8 @@ const BACKGROUND: &str = "0x05090f";
 const TILE: &str = "0x1c2a3b";
 const BOARD: &str = "0xf7f4ec";
 const SAMPLE_RATE: u64 = 48_000;
+/// A zoomed page is at most this wide before it is cropped, in pixels. That takes 59 MB.
+const PAGE_WIDTH: f32 = 5_120.0;
 
 /// ISO 639-1 and the ISO 639-2/T that MP4 has. Other languages are undetermined there.
 const LANGUAGES: &str = "ar:ara bg:bul bn:ben ca:cat cs:ces da:dan de:deu el:ell en:eng es:spa fa:fas fi:fin fr:fra he:heb hi:hin \
@@ -42,7 +48,8 @@ pub struct Files {
     /// For each input: what is added to its timestamps, in µs.
     pub shifts: Vec<i64>,
     pub slide: Option<Format>,
-    pub has_drawing: bool,
+    pub has_still: bool,
+    pub has_moving: bool,
 }
 
 /// Encodes a scene with exactly its number of frames and samples, so that no error adds up.
@@ -82,12 +89,36 @@ pub fn scene(
             height,
         },
         color,
-    ) in empty.chain(scene.board.as_ref().map(|board| (board.area, BOARD)))
-    {
+    ) in empty.chain(
+        scene
+            .board
+            .as_ref()
+            .map(|board| (board.viewport.visible, BOARD)),
+    ) {
         let _ = write!(video, ",drawbox={x}:{y}:{width}:{height}:{color}:t=fill");
     }
-    // The background is drawn once.
-    video += ",trim=end_frame=1,loop=-1:1,setpts=N/FRAME_RATE/TB";
+    // The background, the slide and the strokes that stay are drawn once.
+    video += ",trim=end_frame=1";
+    let mut slide_input = String::new();
+    if let Some((format, board)) = files.slide.zip(scene.board.as_ref()) {
+        let demuxer = match format {
+            Format::Png => "png_pipe",
+            Format::Jpeg => "jpeg_pipe",
+            Format::Webp => "webp_pipe",
+        };
+        slide_input = format!(" {limits} -f {demuxer} -i {SLIDE}");
+        let (at, Area { x, y, .. }) = (scene.inputs.len(), board.viewport.visible);
+        let _ = write!(
+            graph,
+            "[{at}:v]{}[slide];{video}[blank];",
+            slide_filter(&board.viewport)
+        );
+        video = format!("[blank][slide]overlay={x}:{y}");
+    }
+    if files.has_still {
+        let _ = write!(video, ",ass={STILL}");
+    }
+    let _ = write!(video, ",loop=-1:1,setpts=N/{RATE}/TB");
     let mut overlay = |graph: &mut String, at: usize, Area { x, y, .. }: Area| {
         let _ = write!(graph, "{video}[below{at}];");
         video = format!("[below{at}][v{at}]overlay={x}:{y}");
@@ -116,23 +147,9 @@ pub fn scene(
             voices.push(format!("[a{at}]"));
         }
     }
-    if let Some((format, board)) = files.slide.zip(scene.board.as_ref()) {
-        let (at, Area { width, height, .. }) = (scene.inputs.len(), board.area);
-        let demuxer = match format {
-            Format::Png => "png_pipe",
-            Format::Jpeg => "jpeg_pipe",
-            Format::Webp => "webp_pipe",
-        };
-        let _ = write!(inputs, " {limits} -f {demuxer} -i {SLIDE}");
-        let _ = write!(
-            graph,
-            "[{at}:v]trim=end_frame=1,scale={width}:{height}:force_original_aspect_ratio=decrease:force_divisible_by=2:flags=lanczos,\
-             format=rgba,pad={width}:{height}:-1:-1:color={BOARD},setsar=1[v{at}];"
-        );
-        overlay(&mut graph, at, board.area);
-    }
-    let drawing = if files.has_drawing {
-        format!(",ass={DRAWING}")
+    inputs += &slide_input;
+    let drawing = if files.has_moving {
+        format!(",ass={MOVING}")
     } else {
         String::new()
     };
@@ -151,6 +168,16 @@ pub fn scene(
          [silence]{voices}amix=inputs={count}:duration=first:normalize=0[audio] \
          -map [video] -map [audio] -r {RATE} -codec:v {encoder} -threads 2 -g {} -bf 0 -codec:a flac -sample_fmt s16 -f matroska {output}",
         5 * RATE
+    )
+}
+
+/// Fits a slide into the page, and leaves the visible part of that.
+fn slide_filter(viewport: &Viewport) -> String {
+    let (([width, height], part), visible) = (viewport.crop(PAGE_WIDTH), viewport.visible);
+    format!(
+        "trim=end_frame=1,scale={width}:{height}:force_original_aspect_ratio=decrease:flags=lanczos,format=rgba,\
+         pad={width}:{height}:-1:-1:color={BOARD},crop={}:{}:{}:{},scale={}:{},setsar=1",
+        part.width, part.height, part.x, part.y, visible.width, visible.height
     )
 }
 

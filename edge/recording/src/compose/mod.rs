@@ -5,13 +5,19 @@
 mod arguments;
 pub mod clips;
 mod drawing;
+mod fonts;
+mod problems;
 mod scenes;
+mod shapes;
+mod text;
+mod viewport;
 
 use std::{
     fmt::Write,
     fs, io,
     path::{Path, PathBuf},
     process::Stdio,
+    sync::Arc,
     time::Duration,
 };
 
@@ -25,8 +31,11 @@ use tempfile::TempDir;
 use tokio::{io::AsyncReadExt, process::Command, time::timeout};
 
 use self::{
-    arguments::{DRAWING, Files, OUTPUT, SCENES, SLIDE},
+    arguments::{Files, MOVING, OUTPUT, SCENES, SLIDE, STILL},
+    drawing::Drawing,
+    problems::Problems,
     scenes::{Area, FRAME, Scene, Timeline},
+    text::Font,
 };
 use crate::{
     archive::{page_path, read_page},
@@ -99,6 +108,8 @@ pub struct Composed {
     pub bytes: u64,
     /// How much of the recording is missing, which it cannot show either.
     pub missing_ms: u64,
+    /// What else it lacks, as sentences: characters, slides and strokes.
+    pub problems: Vec<String>,
 }
 
 impl Composed {
@@ -113,6 +124,8 @@ struct Work<'a, 'b> {
     options: &'b Options,
     folder: &'b Path,
     canvas: Area,
+    fonts: Arc<[Font]>,
+    problems: Problems,
 }
 
 /// Composes a recording. `progress` gets percentages.
@@ -125,11 +138,13 @@ pub async fn run(
     let folder = tempfile::Builder::new()
         .prefix(".longspan-export-")
         .tempdir_in(&options.folder)?;
-    let work = Work {
+    let mut work = Work {
         read,
         options,
         folder: folder.path(),
         canvas: Area::canvas(options.height),
+        fonts: Arc::default(),
+        problems: Problems::default(),
     };
     let manifest = serde_json::from_slice::<Manifest>(&work.get(MANIFEST.into()).await?).ok();
     let manifest = manifest.filter(|manifest| manifest.version == VERSION);
@@ -155,6 +170,15 @@ pub async fn run(
         .buffered(READS)
         .try_fold(Lesson::with_strokes(), read_page)
         .await?;
+    let names = lesson.names.values().map(String::as_str);
+    let characters = lesson
+        .ink
+        .texts()
+        .chain(names)
+        .flat_map(str::chars)
+        .collect();
+    work.fonts = blocking(|| Ok(fonts::load(characters))).await?.into();
+    work.problems.lacks_strokes = lesson.ink.is_full();
     let timeline = Timeline {
         streams: &streams,
         clips: &clips,
@@ -221,6 +245,7 @@ pub async fn run(
         )
         .await?;
     Ok(Composed {
+        problems: work.problems.sentences(),
         folder,
         duration_ms,
         bytes,
@@ -272,16 +297,25 @@ impl Work<'_, '_> {
     }
 
     /// Returns the size of the scene's file.
-    async fn encode(&self, scene: &Scene<'_>, lesson: &Lesson, output: &str) -> Result<u64, Error> {
+    async fn encode(
+        &mut self,
+        scene: &Scene<'_>,
+        lesson: &Lesson,
+        output: &str,
+    ) -> Result<u64, Error> {
         if scene.inputs.len() > MAX_INPUTS {
             return Err(Error::Refused(format!(
                 "it has more than {MAX_INPUTS} streams at once"
             )));
         }
-        let (drawing, mut shifts) = (
-            drawing::script(scene, self.canvas, &lesson.names),
-            Vec::new(),
+        let (drawing, fonts) = (
+            Drawing::new(scene, self.canvas, &lesson.names),
+            self.fonts.clone(),
         );
+        let scripts = blocking(move || Ok(drawing.scripts(&fonts))).await?;
+        self.problems.characters.extend(scripts.missing);
+        self.problems.lacks_strokes |= scripts.lacks_strokes;
+        let mut shifts = Vec::new();
         for (at, input) in scene.inputs.iter().enumerate() {
             let segments = input.clip.covering(&scene.time);
             let paths = Vec::from_iter(
@@ -305,12 +339,14 @@ impl Work<'_, '_> {
         let mut files = Files {
             shifts,
             slide: None,
-            has_drawing: drawing.is_some(),
+            has_still: scripts.still.is_some(),
+            has_moving: scripts.moving.is_some(),
         };
-        self.write(DRAWING, drawing.unwrap_or_default().into())
-            .await?;
-        // One that the recording lacks is among its gaps.
-        if let Some(slide) = scene.board.as_ref().and_then(|board| board.slide)
+        for (name, script) in [(STILL, scripts.still), (MOVING, scripts.moving)] {
+            self.write(name, script.unwrap_or_default().into()).await?;
+        }
+        let slide = scene.board.as_ref().and_then(|board| board.slide);
+        if let Some(slide) = slide
             && let Some(image) = (self.read)(slide_path(slide))
                 .await
                 .map_err(Error::Failed)?
@@ -334,7 +370,11 @@ impl Work<'_, '_> {
                 Err(why) if files.slide.take().is_some() => {
                     tracing::warn!(%why, "exporting a scene without its slide")
                 }
-                result => return result,
+                result => {
+                    let missing = slide.filter(|_| files.slide.is_none());
+                    self.problems.slides.extend(missing.map(String::from));
+                    return result;
+                }
             }
         }
     }

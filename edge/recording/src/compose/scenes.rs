@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use super::clips::Clip;
+use super::{clips::Clip, viewport::Viewport};
 use crate::{
-    lesson::{Lesson, Stroke},
+    ink::Stroke,
+    lesson::{Lesson, View},
     manifest::RecordedStream,
 };
 
@@ -15,6 +16,11 @@ pub const FRAME: u64 = 1_000_000 / RATE;
 const LONGEST: u64 = 30 * RATE;
 /// A page that is shown for a shorter time was only passed, and is left out, in ms.
 const PASSED_MS: u64 = 400;
+/// The same for a view. A longer pan is shown in steps, because each costs a run of ffmpeg.
+const PANNED_MS: u64 = 700;
+const PAN_STEP_MS: u64 = 2_000;
+/// The views that begin a scene. Later ones appear with the next scene.
+const VIEWS: usize = 10_000;
 /// The speakers that are shown beside a screen or the board, and without one. The others are heard.
 const BESIDE: usize = 5;
 const IN_GRID: usize = 12;
@@ -71,7 +77,7 @@ pub struct Input<'a> {
 
 #[derive(Debug)]
 pub struct Board<'a> {
-    pub area: Area,
+    pub viewport: Viewport,
     /// `DECK/PAGE`.
     pub slide: Option<&'a str>,
     pub strokes: &'a [Stroke],
@@ -118,15 +124,11 @@ impl<'a> Timeline<'a> {
             .iter()
             .zip(nexts)
             .filter(|(turn, next_ms)| next_ms - turn.at_ms >= PASSED_MS);
-        // A blank page appears with its first stroke, and leaves with its last.
-        let blank = self
-            .lesson
-            .strokes
-            .iter()
-            .filter(|(sheet, _)| sheet.parse::<u64>().is_ok());
+        // Until a page is chosen, the first one appears with its first stroke, and leaves with its last.
         let of_board = kept
             .map(|(turn, _)| turn.at_ms)
-            .chain(blank.flat_map(|(_, strokes)| in_use(strokes)));
+            .chain(in_use(self.lesson.ink.strokes("1")))
+            .chain(self.view_steps().take(VIEWS));
         cuts.extend(
             of_board
                 .map(|time_ms| self.frame_of_ms(time_ms))
@@ -138,6 +140,26 @@ impl<'a> Timeline<'a> {
             .zip(ends)
             .flat_map(|(start, end)| (*start..end).step_by(LONGEST as usize));
         steps.chain([end]).collect()
+    }
+
+    /// When the view comes to rest, and the steps on its way, in ms.
+    fn view_steps(&self) -> impl Iterator<Item = u64> {
+        let times = self.lesson.views.iter().map(|(at_ms, _)| *at_ms);
+        let nexts = times.clone().skip(1).chain([u64::MAX]);
+        let mut behind_since = None;
+        times.zip(nexts).filter_map(move |(at_ms, next_ms)| {
+            let behind_ms = next_ms - *behind_since.get_or_insert(at_ms);
+            let is_due = next_ms - at_ms >= PANNED_MS || behind_ms >= PAN_STEP_MS;
+            behind_since.take_if(|_| is_due).map(|_| at_ms)
+        })
+    }
+
+    fn view(&self, frame: u64, sheet: &str) -> View {
+        let views = &self.lesson.views;
+        match &views[..views.partition_point(|(at_ms, _)| self.frame_of_ms(*at_ms) <= frame)] {
+            [.., (_, Some((of, view)))] if of == sheet => *view,
+            _ => View::PAGE,
+        }
     }
 
     /// The scene between two [cuts](Timeline::cuts).
@@ -159,15 +181,13 @@ impl<'a> Timeline<'a> {
             [..turns.partition_point(|turn| self.frame_of_ms(turn.at_ms) <= frames.start)]
             .last();
         let slide = turn.and_then(|turn| turn.slide.as_deref());
-        let strokes = self
-            .lesson
-            .strokes
-            .get(turn.map_or("1", |turn| &turn.sheet));
-        let strokes = strokes.map_or(&[][..], Vec::as_slice);
-        let has_board = slide.is_some()
-            || in_use(strokes)
+        let sheet = turn.map_or("1", |turn| &turn.sheet);
+        let strokes = self.lesson.ink.strokes(sheet);
+        let has_board = turn.and_then(|turn| turn.is_shown).unwrap_or_else(|| {
+            in_use(strokes)
                 .chunks(2)
-                .any(|time| is_now(&(time[0]..time[1]), 1_000));
+                .any(|time| is_now(&(time[0]..time[1]), 1_000))
+        });
 
         let is_screen = |input: &Input| input.stream.stream.ends_with("-screen");
         let large = match self.only {
@@ -193,8 +213,9 @@ impl<'a> Timeline<'a> {
             .into_iter()
             .for_each(|at| inputs[at].area = Some(main));
         inputs.retain(|input| input.area.is_some() || input.stream.has_audio);
-        let board = has_board.then_some(Board {
-            area: main,
+        let viewport = Viewport::new(self.view(frames.start, sheet), main).filter(|_| has_board);
+        let board = viewport.map(|viewport| Board {
+            viewport,
             slide,
             strokes,
         });
@@ -257,7 +278,68 @@ fn layout(canvas: Area, has_large: bool, speakers: usize) -> (Area, Vec<Area>) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    /// Of messages with their times in ms.
+    fn with_timeline(
+        messages: impl IntoIterator<Item = (u64, &'static str, Value)>,
+        check: impl Fn(Timeline),
+    ) {
+        let mut lesson = Lesson::with_strokes();
+        for (at, key, body) in messages {
+            let line = json!({"t": "ev", "at": at, "class": "state", "key": key, "body": body});
+            lesson.read(line.to_string().as_bytes());
+        }
+        check(Timeline {
+            streams: &[],
+            clips: &[],
+            lesson: &lesson,
+            zero: 0,
+            canvas: Area::canvas(720),
+            only: None,
+        });
+    }
+
+    fn view(sheet: &str, x: u64, width: u64) -> Value {
+        json!({"sheet": sheet, "x": x, "y": 0, "width": width, "height": 1_000})
+    }
+
+    #[test]
+    fn the_board_is_shown_and_zoomed_as_on_the_page() {
+        // With the zoom that follows; 0: no board.
+        let steps = [
+            ("board/ink/2/a", json!({"strokes": ["ACAA"]}), 0),
+            ("board/ink/1/a", json!({"strokes": ["ACAA"]}), 1),
+            ("board/page", json!({"page": 1, "hidden": true}), 0),
+            ("board/page", json!({"page": 200}), 1),
+            ("board/view", view("200", 0, 5_000), 2),
+            ("board/view", view("200", 0, 99), 1),
+            ("board/view", view("1", 0, 2_500), 1),
+            ("board/page", Value::Null, 4),
+            ("board/view", Value::Null, 1),
+            ("board/ink/1/a", Value::Null, 0),
+        ];
+        let messages = (0..)
+            .zip(steps.clone())
+            .map(|(second, (key, body, _))| (second * 1_000, key, body));
+        with_timeline(messages, |timeline| {
+            for (second, step) in (0..).zip(&steps) {
+                let board = timeline.scene(second * RATE..(second + 1) * RATE).board;
+                let zoom = board.map_or(0.0, |board| board.viewport.scale / 0.128);
+                assert_eq!(zoom.round() as u8, step.2, "{step:?}");
+            }
+        });
+    }
+
+    #[test]
+    fn a_pan_has_few_steps_and_ends_where_it_rests() {
+        let pan = (0..18).map(|n| (n * 300, "board/view", view("1", n, 5_000)));
+        with_timeline(pan, |timeline| {
+            assert_eq!(Vec::from_iter(timeline.view_steps()), [1_800, 3_900, 5_100])
+        });
+    }
 
     #[test]
     fn areas_are_within_the_video_and_do_not_overlap() {

@@ -1,4 +1,4 @@
-// An export at an edge when things fail: a lost slide, a hostile ffmpeg, and the loss of the edge.
+// An export at an edge when things fail: a lost slide, a hostile ffmpeg, and the loss of the edge. And the board that it shows.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -56,7 +56,8 @@ test("an export is confined, reports its failure, survives its edge, and is dele
   const edge = await within("an edge exports", async () => (await isExporting("hk-edge-1") ? "hk-edge-1" : await isExporting("sg-edge-1") && "sg-edge-1"));
   backbone.longspan("lab", "node", "kill", edge);
   await behave(":");
-  const { export: { bytes } } = await reaches("ready");
+  const { export: { bytes, problem } } = await reaches("ready");
+  assert.equal(problem, `slides are missing or damaged: ${deck}/1`);
   const part = await fetch(`${backbone.longspan("recording", "link", id).trim()}lesson.mp4`, { headers: { range: "bytes=4-7" } });
   assert.deepEqual([await part.text(), part.headers.get("content-range")], ["ftyp", `bytes 4-7/${bytes}`]);
   backbone.longspan("lab", "node", "restart", edge);
@@ -64,4 +65,40 @@ test("an export is confined, reports its failure, survives its edge, and is dele
 
   backbone.longspan("recording", "rm", id);
   await within("nothing is left", async () => (await readdir(files).catch(() => [])).length === 0);
+});
+
+test("an export has the zoomed board from before its recording, and reports a missing character", async (t) => {
+  Object.assign(process.env, { LONGSPAN_TRANSCODING_JOBS: "1", LONGSPAN_TRANSCODING_FFMPEG: FFMPEG });
+  const backbone = await Backbone.start(["hk"]);
+  t.after(() => backbone.stop());
+  const { http, rtmp } = backbone.edge("hk");
+  const json = (...args) => JSON.parse(backbone.longspan(...args, "-o", "json"));
+  const body = new FormData();
+  // A pixel is 10 units.
+  body.append("page", new Blob([await output("ffmpeg", "-f", "lavfi", "-i", "color=white:s=1000x562,drawbox=50:30:20:20:blue:t=fill", "-frames:v", "1", "-c:v", "png", "-f", "image2pipe", "-")]));
+  const deck = await within("slides are taken", async () => (await (await fetch(`${http}/rooms/math/decks`, { method: "POST", body })).json()).id);
+  const set = async (key, value) => backbone.longspan("message", "set", "math", "board", `board/${key}`, JSON.stringify(value));
+  await within("the room has a log", () => set("page", { deck, page: 1 }).then(() => true, () => false));
+  const sheet = `${deck}.1`;
+  for (const [key, value] of Object.entries({
+    view: { sheet, x: 50, y: 100, width: 1_024, height: 576 },
+    // A black dot at 100, 200, which covers the later line.
+    [`ink/${sheet}/a`]: { order: 1e9, strokes: ["AwCoGwMUV"] },
+    [`stroke/${sheet}/b`]: { points: [0, 200, 9_000, 200], color: "#00ff00", width: 20 },
+    [`stroke/${sheet}/c`]: { points: [100, 400], color: "#000", width: 100, text: "🟥\u0378" },
+  })) await set(key, value);
+  const { id } = json("recording", "start", "math");
+  await output("ffmpeg", "-re", "-f", "lavfi", "-i", "color=black:s=160x90:r=5:d=2", "-g", "5", "-c:v", "libx264", "-tune", "zerolatency", "-f", "flv", `${rtmp}/live/math/teacher`);
+  backbone.longspan("recording", "stop", "math");
+  await within("it is ready", () => json("recording", "show", id).state === "ready");
+
+  const file = join(backbone.data, "lesson.mp4");
+  assert.match(json("recording", "export", id, file).problems.join(), /^no font has U\+0378 \([^)]*\)$/);
+  const frame = await output("ffmpeg", "-i", file, "-frames:v", "1", "-pix_fmt", "rgb24", "-f", "rawvideo", "-");
+  // Beside the speaker, a unit is a pixel.
+  const colorAt = (x, y) => frame.subarray(3 * ((y - 100 + 72) * 1_280 + x - 50)).subarray(0, 3).map((value) => value >> 7).join("");
+  assert.deepEqual(
+    { dot: colorAt(100, 200), line: colorAt(1_060, 200), clipped: colorAt(1_090, 200), emoji: colorAt(160, 400), box: colorAt(515, 315), beside: colorAt(485, 315), above: colorAt(515, 285) },
+    { dot: "000", line: "010", clipped: "000", emoji: "100", box: "001", beside: "111", above: "111" },
+  );
 });
