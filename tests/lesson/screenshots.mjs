@@ -3,6 +3,7 @@
 //
 //   node tests/lesson/screenshots.mjs DIR
 
+import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -49,6 +50,8 @@ try {
   const show = async (name, content, place) => {
     await click(teacher, "#slides");
     await choose(teacher, name, content);
+    while (await run(teacher, "seen('#deck-progress')")) await sleep(500);
+    assert.equal(await run(teacher, "seen('#deck-problem')"), "");
     await click(teacher, `#deck-list li:nth-child(${place}) [data-action=show]`);
     for (const page of [teacher, student]) await is(page, name, `$("#board").dataset.slide && $("#board").ariaLabel.startsWith("${name.slice(0, -4)}")`);
   };
@@ -59,7 +62,7 @@ try {
   for (const button of ["#full-screen", "#fit"]) await click(student, button);
   await save(student, "full-screen");
   for (const button of ["#full-screen", "#follow"]) await click(student, button);
-  await show("Fractions.pdf", fromBase64(await printSlides(teacher, 12)), 3);
+  await show("Fractions.pdf", fromBase64(await printSlides(teacher, 7)), 3);
   await click(teacher, "#pens .pen:nth-child(2)");
   await drag(teacher, "ellipse", [5, 21.5], [60, 28]);
   await drag(teacher, "arrow", [66, 46], [78, 38]);

@@ -262,7 +262,7 @@ function show(): void {
   document.title = ui.room.value ? `${titleIn(api.userToken ?? "", ui.room.value)} · Longspan` : "Longspan";
   if (order.length > 0) studio.use(order);
   else if (!replay) return;
-  stage.emptyText = (replay ? replay.phase === "loading" : !known) ? "loading" : group > 0 ? "quietGroup" : lesson.isTeacher ? "begin" : "nothing";
+  stage.emptyText = !replay && own.quality === "lost" ? "reconnecting" : (replay ? replay.phase === "loading" : !known) ? "loading" : group > 0 ? "quietGroup" : lesson.isTeacher ? "begin" : "nothing";
   stage.hasBoard = lesson.board.isUsed;
   stage.show(ui.room.value, known || replay ? tiles.map(withMedia) : [], order, studio.streams, replay);
   drawBoardButton();

@@ -62,7 +62,7 @@ export class Stage {
   private arranged = "";
   private replay: Replay | null = null;
   /** What is shown while there are no tiles. */
-  emptyText: "nothing" | "begin" | "quietGroup" | "loading" = "loading";
+  emptyText: "nothing" | "begin" | "quietGroup" | "reconnecting" | "loading" = "loading";
   /** Whether streams that start over HLS are shared with peers. */
   hasP2p = false;
   /** Whether the lesson uses the board, and whether a screen or a pinned tile has its place. */

@@ -49,7 +49,7 @@ export class Thumbnails {
     }
     this.shown = shown;
     const seen = [...all.values()].filter(({ isSeen }) => isSeen);
-    if (mayLoad) this.slides.want(seen.flatMap(({ page }) => schema.slideOf(page) ?? []));
+    if (mayLoad && seen.length > 0) this.slides.want(seen.flatMap(({ page }) => schema.slideOf(page) ?? []));
     for (const thumbnail of seen) this.paint(thumbnail);
   }
 
