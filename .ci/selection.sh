@@ -60,6 +60,8 @@ select_checks() {
   [ -n "$base$all" ] || all="there is no commit to compare with"
   [ -n "$all" ] || say "Comparing with $(git log -1 --format='%h (%ci)' "$base"); .ci/run --all runs every check"
   for check in "${optional_checks[@]}"; do reasons[$check]=${all:-$(reason_to_run "$check" "$base")}; done
+  # The playbooks take as long as a share.
+  ! is_selected playbooks || max_shares=1
   [ -n "${1:-}" ] || rotate_shares
   for check in "${optional_checks[@]}"; do
     if is_selected "$check"; then
@@ -76,7 +78,7 @@ rotate_shares() {
   : "${reasons[${optional_shares[first]}]:=the commit selects it}"
   for share in "${optional_shares[@]:first}" "${optional_shares[@]:0:first}"; do
     if is_selected "$share" && ((++count > max_shares)); then
-      deferred[$share]="its inputs have changed, but $max_shares shares run already; run dev/test --clients=${share#*/}"
+      deferred[$share]="its inputs have changed, but the run is long enough; run dev/test --clients=${share#*/}"
       reasons[$share]=''
     fi
   done

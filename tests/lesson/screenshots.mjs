@@ -80,6 +80,7 @@ try {
   await click(student, "#go");
   await run(teacher, `$("#question").value = "1/4 + 2/4 = ?"; $("#options").value = "3/8\\n3/4"; $("#ask").requestSubmit(); $("#tab-chat").click()`);
   await save(student, "pen-and-poll");
+  await is(teacher, "the connection is good", "$('#quality .good')");
   await save(teacher, "teacher");
   for (const button of ["#diagnostics", "#more"]) await click(teacher, button);
   await save(teacher, "menu");

@@ -134,11 +134,5 @@ function textOf({ body }: HistoryEntry): string {
   return typeof text === "string" ? text : JSON.stringify(body ?? null);
 }
 
-/** By language. Making one takes far longer than using it. */
-const timeFormats: Record<string, Intl.DateTimeFormat> = {};
-
-function timeOf(date: Date): string {
-  const { lang } = document.documentElement;
-  timeFormats[lang] ??= new Intl.DateTimeFormat(lang, { timeStyle: "short" });
-  return timeFormats[lang].format(date);
-}
+/** Without `Intl`, whose first use delays a phone's first picture. */
+const timeOf = (date: Date) => `${date.getHours()}:${String(date.getMinutes()).padStart(2, "0")}`;

@@ -1,6 +1,7 @@
 // The chat tab. It starts with the room's history and with what this tab showed before a reload.
 
 import * as schema from "../../client/src/classroom";
+import type { HistoryEntry } from "../../client/src/index";
 import { after } from "../../client/src/timers";
 import { byId } from "../shared/dom";
 import { setControl } from "../shared/focus";
@@ -10,6 +11,9 @@ import { acrossReload } from "./reload";
 import { t } from "./text";
 
 const ECHO_MS = 10_000;
+/** Of the history, a screenful is shown at once, and the rest after the slide and the video have had their turn. */
+const FIRST_LINES = 15;
+const REST_MS = 3_000;
 
 export class Chat {
   readonly live: ChatLog;
@@ -18,6 +22,7 @@ export class Chat {
   private readonly text = byId<HTMLInputElement>("text");
   private readonly rule = byId("chat-rule");
   private readonly panel = byId("panel-chat");
+  private frame = 0;
 
   constructor(private readonly lesson: LessonContext) {
     this.live = new ChatLog(byId("messages"), lesson);
@@ -35,7 +40,20 @@ export class Chat {
   /** Shows a room's chat. The room retains a limited number of messages, so the tab keeps its own copy. */
   open(room: string): void { this.live.open(`longspan-chat ${location.pathname} ${room}`); }
 
+  restore(history: readonly HistoryEntry[]): void {
+    const { room } = this.lesson;
+    this.live.restore(history.slice(-FIRST_LINES));
+    after(REST_MS, () => {
+      if (room === this.lesson.room) this.live.restore(history.slice(0, -FIRST_LINES));
+      this.redraw();
+    });
+  }
+
+  /** Draws with the next frame. */
+  redraw(): void { this.frame ||= requestAnimationFrame(() => this.draw()); }
+
   draw(): void {
+    this.frame = 0;
     const shown = this.lesson.replay ? this.recorded : this.live;
     for (const log of [this.live, this.recorded]) log.list.hidden = log !== shown;
     if (!this.panel.hidden) shown.unread = 0;

@@ -101,7 +101,7 @@ export const chinese: Record<Key, string> = {
   "slides.unsupported": "{0} 不是 PDF 文件或 PNG、JPEG、WebP 图片，请另存为 PDF 后再添加。",
   captions: "字幕", captionsIn: "字幕：{0}", captionsOff: "关闭", typeCaptions: "输入字幕", captionHint: "按回车键结束一条字幕",
   captionLanguage: "语言代码，如 en 或 zh-Hans", captionsFile: "字幕，{0}（WebVTT）",
-  wholeClass: "整堂课（MP4）", createFile: "生成", exportWaits: "排队中",
+  wholeClass: "整堂课（MP4）", createFile: "生成", exportLacks: "文件内容不完整：{0}", exportWaits: "排队中",
   pollOpened: "新的投票（见“投票”标签页）：{0}", pollEnded: "投票已结束：{0}",
   invitedNews: "老师邀请你上台。选择“上台”接受，或按 Esc 键拒绝。",
   "color.0": "黑色", "color.1": "红色", "color.2": "绿色", "color.3": "黄色",

@@ -75,7 +75,7 @@ export class Downloads {
       state === "ready" ? h("a", { href: new URL("lesson.mp4", url).href, download: true, target: "_blank" }, t("wholeClass")) : h("span", { class: "name" }, t("wholeClass")),
       h("span", { class: "dim", role: "status" }, state === "ready" ? `${(bytes / 1e6).toFixed(1)} MB` : state === "running" ? `${percent} %` : state === "waiting" ? t("exportWaits") : ""),
       mayExport && state !== "ready" && !isUnderWay && h("button", { type: "button", "data-action": "export" }, t("createFile")),
-      problem !== null && h("p", { class: "problem", role: "alert" }, t("notDone", problem)),
+      problem !== null && h("p", { class: "problem", role: "alert" }, t(state === "ready" ? "exportLacks" : "notDone", problem)),
     ]);
   }
 }

@@ -99,7 +99,7 @@ export const english = {
   "slides.unsupported": "{0} is not a PDF file or a PNG, JPEG or WebP image. Save it as a PDF file, and add that.",
   captions: "Captions", captionsIn: "Captions: {0}", captionsOff: "off", typeCaptions: "Type captions", captionHint: "Enter ends a caption",
   captionLanguage: "Language code, such as en or zh-Hans", captionsFile: "Captions, {0} (WebVTT)",
-  wholeClass: "Whole class (MP4)", createFile: "Create", exportWaits: "waiting",
+  wholeClass: "Whole class (MP4)", createFile: "Create", exportLacks: "The file is incomplete: {0}", exportWaits: "waiting",
   pollOpened: "New poll, in the Poll tab: {0}", pollEnded: "The poll has ended: {0}",
   invitedNews: "The teacher invited you to the stage. Select Join stage to accept, or press Escape.",
   "color.0": "black", "color.1": "red", "color.2": "green", "color.3": "yellow",

@@ -128,6 +128,8 @@ export class Lesson implements LessonContext {
     const onPartialState = (state: Client["state"]) => {
       const known = live.general.size;
       live.loadMore(state);
+      // It requests the slide.
+      if (known === 0) this.board.draw();
       if (live.general.size === known) this.board.redraw();
       else this.update();
     };
@@ -135,7 +137,7 @@ export class Lesson implements LessonContext {
       if (client !== this.client) return;
       switch (event.type) {
         case "ev": return this.receive(event, null);
-        case "history": return this.chat.live.restore(event.messages);
+        case "history": return this.chat.restore(event.messages);
         case "gap": return this.chat.live.note(t("gap"));
         // The client recovers from it, or closes.
         case "error": return;
@@ -269,7 +271,7 @@ export class Lesson implements LessonContext {
     if (event.topic === "poll" && from === this.replay) this.poll.receive();
     if (event.topic === "caption" && from === this.replay) this.captions.receive(event);
     if (event.class === "state" || event.topic === "board") this.keyChanged(event.key);
-    else if (event.class === "log") this.draw();
+    else if (event.class === "log") this.chat.redraw();
   }
 
   /** Most changes concern only the board. */

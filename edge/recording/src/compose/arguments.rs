@@ -5,8 +5,8 @@ use std::fmt::Write;
 use longspan_media::MAX_TRANSCODED_PIXELS;
 
 use super::{
-    scenes::{Area, FRAME, RATE, Scene},
-    viewport::Viewport,
+    scenes::{FRAME, RATE, Scene},
+    viewport::{Area, Viewport},
 };
 use crate::decks::Format;
 

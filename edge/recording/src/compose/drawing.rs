@@ -9,10 +9,10 @@ use std::{
 use swash::scale::{ScaleContext, StrikeWith};
 
 use super::{
-    scenes::{Area, Scene},
+    scenes::Scene,
     shapes::{Bounds, Path},
     text::{Font, Line},
-    viewport::{Point, Viewport},
+    viewport::{Area, Point, Viewport},
 };
 use crate::ink::Stroke;
 

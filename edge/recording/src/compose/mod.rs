@@ -34,8 +34,9 @@ use self::{
     arguments::{Files, MOVING, OUTPUT, SCENES, SLIDE, STILL},
     drawing::Drawing,
     problems::Problems,
-    scenes::{Area, FRAME, Scene, Timeline},
+    scenes::{FRAME, Scene, Timeline},
     text::Font,
+    viewport::Area,
 };
 use crate::{
     archive::{page_path, read_page},

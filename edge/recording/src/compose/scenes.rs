@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use super::{clips::Clip, viewport::Viewport};
+use super::{
+    clips::Clip,
+    viewport::{Area, Viewport},
+};
 use crate::{
     ink::Stroke,
     lesson::{Lesson, View},
@@ -24,36 +27,6 @@ const VIEWS: usize = 10_000;
 /// The speakers that are shown beside a screen or the board, and without one. The others are heard.
 const BESIDE: usize = 5;
 const IN_GRID: usize = 12;
-
-/// In pixels, which are even.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Area {
-    pub x: u32,
-    pub y: u32,
-    pub width: u32,
-    pub height: u32,
-}
-
-impl Area {
-    /// One of 16:9.
-    fn new(x: u32, y: u32, width: u32) -> Area {
-        let even = |pixels: u32| pixels / 2 * 2;
-        Area {
-            x: even(x),
-            y: even(y),
-            width: even(width).max(2),
-            height: even(width * 9 / 16).max(2),
-        }
-    }
-
-    /// The whole video.
-    pub fn canvas(height: u32) -> Area {
-        Area {
-            height: height / 2 * 2,
-            ..Area::new(0, 0, height * 8 / 9 * 2)
-        }
-    }
-}
 
 /// See the [module](self).
 #[derive(Debug)]

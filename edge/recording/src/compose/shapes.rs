@@ -9,7 +9,7 @@ use swash::{
     zeno::{Command, PathData, Vector},
 };
 
-use super::{scenes::Area, viewport::Point};
+use super::viewport::{Area, Point};
 
 /// Coordinates are written in this fraction of a pixel (`\p4`).
 const SUBPIXELS: f32 = 8.0;

@@ -1,10 +1,39 @@
 //! Where the board's units are in the video, for its slide and its strokes alike. Pure.
 
-use super::scenes::Area;
 use crate::lesson::View;
 
 /// x and y.
 pub type Point = [f32; 2];
+
+/// In pixels, which are even.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Area {
+    pub x: u32,
+    pub y: u32,
+    pub width: u32,
+    pub height: u32,
+}
+
+impl Area {
+    /// One of 16:9.
+    pub fn new(x: u32, y: u32, width: u32) -> Area {
+        let even = |pixels: u32| pixels / 2 * 2;
+        Area {
+            x: even(x),
+            y: even(y),
+            width: even(width).max(2),
+            height: even(width * 9 / 16).max(2),
+        }
+    }
+
+    /// The whole video.
+    pub fn canvas(height: u32) -> Area {
+        Area {
+            height: height / 2 * 2,
+            ..Area::new(0, 0, height * 8 / 9 * 2)
+        }
+    }
+}
 
 /// See the [module](self).
 #[derive(Debug, Clone, Copy, PartialEq)]
