@@ -59,7 +59,7 @@ export class Edge {
       // The page uses the codecs in the media, not these.
       { stream: "teacher", origin: "edge-1", generation: "1.1", tracks: [{ name: "video", kind: "video", codec: "vp09.00.10.08" }], viewers: 0, path: null },
     ] };
-    if (path === "/classroom/room") return answer.setHeader("content-type", "text/html").end((await readFile(PAGE, "utf8")).replace("<body>", () => `<body><script>${this.script}</script>`));
+    if (path === "/classroom/room") return answer.setHeader("content-type", "text/html").end((await readFile(PAGE, "utf8")).replace("<head>", () => `<head><script>${this.script}</script>`));
     if (path === "/edges") return json([{ id: "edge-1", region: "here", country: "", city: "", lat: 0, lon: 0, http: this.http, rtmp: "" }]);
     if (path === "/rooms/room") return json(room);
     if (path === "/rooms/room/events") {
