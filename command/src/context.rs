@@ -52,7 +52,7 @@ pub struct Context {
         env = "LONGSPAN_CA_FILE",
         help_heading = "Backbone options"
     )]
-    ca_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     /// File that contains the admin token [default: the token in LONGSPAN_ADMIN_TOKEN]
     #[arg(
         long,

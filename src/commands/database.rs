@@ -1,32 +1,27 @@
 //! `longspan database …`
 
-use std::{
-    io::{self, Read},
-    path::{Path, PathBuf},
-};
+use std::{env, path::PathBuf};
 
 use clap::Subcommand;
 use longspan_api::{Database, DatabaseRemoval, DatabaseRequest};
-use longspan_command::{Context, Failure, Outcome, Watch, fields, output, text_file};
+use longspan_command::{Context, Outcome, Watch, fields, output};
 
-use super::{changes::Audit, printable};
-
-/// The longest CA file, in bytes. With the URL it fits into a request.
-const MAX_CA: usize = 12_000;
+use super::{changes::Audit, database_url::Url, printable};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Keep history in a PostgreSQL database, for all controllers
     ///
-    /// The leader connects and creates the tables. TLS is required and verified, unless the URL has ?sslmode=disable or
-    /// names the controller's own machine.
+    /// The leader connects and creates the tables. TLS is required and verified, unless the URL names the controller's
+    /// own machine, or has the sslmode verify-ca (any host name), no-verify (any certificate) or disable.
     Set {
-        /// A file with the URL, postgres://USER:PASSWORD@HOST:5432/DATABASE; - reads standard input
+        /// A file with the URL, postgres://USER:PASSWORD@HOST:5432/DATABASE, or psql's NAME=VALUE pairs; - reads
+        /// standard input
         #[arg(long, value_name = "FILE")]
         url_file: PathBuf,
-        /// The CA of the server's certificate, in PEM [default: the system's CAs]
+        /// The CA of the server's certificate, in PEM [default: the URL's sslrootcert, --ca-file, or the system's CAs]
         #[arg(long, value_name = "FILE")]
-        ca_file: Option<PathBuf>,
+        database_ca_file: Option<PathBuf>,
         /// Where the database and the store are, such as CN,HK. Attendance with the residency scope `all` is stored only
         /// if its residency includes them
         #[arg(long, value_name = "COUNTRIES", value_delimiter = ',')]
@@ -59,20 +54,31 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         Verb::Show { watch } => return printable::get(context, "/database", watch, show).await,
         Verb::Set {
             url_file,
-            ca_file,
+            database_ca_file,
             countries,
             force,
             audit,
         } => {
+            let mut url = Url::read(&url_file)?;
+            url.ca_file = database_ca_file.or(url.ca_file);
             let body = DatabaseRequest {
-                url: read_url(&url_file).map_err(|why| unreadable(&url_file, why))?,
-                ca: ca_file.as_deref().map(read_ca).transpose()?,
+                url: url.text.clone(),
+                ca: (url.ca_file.as_ref().map(|file| url.read_ca(file))).transpose()?,
                 countries,
                 force,
                 reason: audit.reason,
                 owner: audit.owner.name(),
             };
-            context.api()?.send("/database", &body).await?
+            let json = set(context, &url, body).await?;
+            if let Ok(Database { readers, .. }) = serde_json::from_value(json.clone())
+                && !readers.is_empty()
+            {
+                eprintln!(
+                    "longspan: warning: other roles can read the history, which names people: {readers:?}; unless they \
+                     should, run REVOKE ALL ON longspan_history, longspan_meta FROM ROLE"
+                );
+            }
+            json
         }
         Verb::Rm { force, audit } => {
             let (reason, owner) = (audit.reason, audit.owner.name());
@@ -94,35 +100,41 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     printable::show(context.format, json, show)
 }
 
-fn unreadable(file: &Path, why: impl std::fmt::Display) -> Failure {
-    Failure::failed(format!("cannot read {}: {why}", file.display()))
-}
-
-fn read_url(file: &Path) -> io::Result<String> {
-    let text = match file == Path::new("-") {
-        true => {
-            let mut bytes = Vec::new();
-            io::stdin().read_to_end(&mut bytes)?;
-            longspan_proto::text::decode(&bytes)?
-        }
-        false => text_file::read(file)?,
+/// If nothing else names the database's CA, the controller's option does, as it did before `--database-ca-file`.
+async fn set(
+    context: &Context,
+    url: &Url,
+    mut body: DatabaseRequest,
+) -> Outcome<serde_json::Value> {
+    let is_settled = body.ca.is_some() || url.needs_no_ca;
+    let Some(file) = context.ca_file.as_ref().filter(|_| !is_settled) else {
+        return context.api()?.send("/database", &body).await;
     };
-    let url = text.trim().trim_matches(['"', '\'']);
-    match url.lines().count() {
-        1 => Ok(url.to_owned()),
-        _ => Err(io::Error::other("it must have one line, with the URL")),
+    if env::args_os().any(|arg| arg.as_encoded_bytes().starts_with(b"--ca-file")) {
+        body.ca = Some(url.read_ca(file)?);
+        // The option applies to the controller too only if that is not trusted without it.
+        let mut usual = context.clone();
+        usual.ca_file = env::var_os("LONGSPAN_CA_FILE").map(PathBuf::from);
+        let api = match usual.api() {
+            Ok(api) if api.get("/controllers").await.is_ok() => api,
+            _ => context.api()?,
+        };
+        return api.send("/database", &body).await;
     }
-}
-
-fn read_ca(file: &Path) -> Outcome<String> {
-    match text_file::read(file).map_err(|why| unreadable(file, why))? {
-        ca if ca.len() <= MAX_CA => Ok(ca),
-        _ => Err(unreadable(
-            file,
-            format!(
-                "it is longer than {MAX_CA} bytes; keep only the server's CA, or add the bundle to the system's CAs"
-            ),
-        )),
+    // The variable applies to the database only if the controller asks for a CA.
+    let api = context.api()?;
+    match (api.send("/database", &body).await, url.read_ca(file)) {
+        (Err(why), Ok(ca)) if why.to_string().contains("-ca-file") => {
+            // Every node has a certificate from the controller's CA.
+            body.url = body.url.replace("verify-ca", "verify-full");
+            body.ca = Some(ca);
+            let json = api.send("/database", &body).await.map_err(|_| why)?;
+            eprintln!(
+                "longspan: warning: the database is verified with LONGSPAN_CA_FILE; pass --database-ca-file"
+            );
+            Ok(json)
+        }
+        (result, _) => result,
     }
 }
 
@@ -135,6 +147,7 @@ fn show(database: Database) -> String {
         "Set at" => database.changed_ms.map(output::utc_time),
         "History in the store" => output::counted(database.waiting, "row"),
         "Pending erasures" => database.erasures,
+        "Other readers" => Some(database.readers.join(", ")).filter(|roles| !roles.is_empty()),
         "Problem" => database.problem,
     }
 }

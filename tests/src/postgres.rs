@@ -44,16 +44,6 @@ impl Postgres {
             std::env::temp_dir().join(format!("longspan-postgres-{}-{port}", std::process::id()));
         fs::create_dir(&dir).unwrap();
         let user = (dir.metadata().unwrap().uid() == 0).then_some(NOBODY);
-        let (certificate, key) = tls.unwrap_or_default();
-        for (name, content) in [
-            ("password", PASSWORD),
-            ("tls.crt", certificate),
-            ("tls.key", key),
-        ] {
-            fs::write(dir.join(name), content).unwrap();
-            fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o600)).unwrap();
-            chown(dir.join(name), user, user).unwrap();
-        }
         chown(&dir, user, user).unwrap();
         let mut postgres = Postgres {
             dir,
@@ -62,6 +52,10 @@ impl Postgres {
             has_tls: tls.is_some(),
             server: None,
         };
+        let (certificate, key) = tls.unwrap_or_default();
+        postgres.write("password", PASSWORD);
+        postgres.write("tls.crt", certificate);
+        postgres.write("tls.key", key);
         let options =
             "-D data -U longspan -A scram-sha-256 --pwfile password -E UTF8 --locale C --no-sync";
         stdout_of(postgres.command("initdb").args(options.split(' ')));
@@ -79,15 +73,31 @@ impl Postgres {
 
     /// Runs SQL with `psql`, and returns what that prints.
     pub fn query(&self, sql: &str) -> String {
-        self.try_query(sql)
+        self.psql(&self.url(), sql)
             .unwrap_or_else(|why| panic!("{sql}: {why}"))
     }
 
-    fn try_query(&self, sql: &str) -> Result<String, String> {
-        match run(self.command("psql").args(["-AtXc", sql, &self.url()])) {
+    /// The same with any URL. It finds the files that [`write`](Postgres::write) has created.
+    pub fn psql(&self, url: &str, sql: &str) -> Result<String, String> {
+        match run(self.command("psql").args(["-AtXc", sql, url])) {
             (0, rows, _) => Ok(rows.trim().to_owned()),
             (_, _, errors) => Err(errors),
         }
+    }
+
+    /// Creates or replaces one of its files, such as `tls.crt` or `data/pg_hba.conf`.
+    pub fn write(&self, name: &str, content: &str) {
+        let file = self.dir.join(name);
+        fs::write(&file, content).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+        chown(&file, self.user, self.user).unwrap();
+    }
+
+    /// Waits until it has read its configuration and its certificate again.
+    pub async fn reload(&self) {
+        let before = self.query("SELECT pg_conf_load_time() FROM pg_reload_conf()");
+        let is_loaded = async || self.query("SELECT pg_conf_load_time()") != before;
+        eventually("PostgreSQL has reloaded", is_loaded).await;
     }
 
     /// Ends all its processes at once, as a crash does.
@@ -114,7 +124,7 @@ impl Postgres {
             command.args(["-c", setting]);
         }
         self.server = Some(command.stdout(Stdio::null()).spawn().unwrap());
-        let answers = async || self.try_query("SELECT 1").is_ok();
+        let answers = async || self.psql(&self.url(), "SELECT 1").is_ok();
         eventually("PostgreSQL answers", answers).await;
     }
 

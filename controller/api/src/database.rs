@@ -34,6 +34,9 @@ pub struct Database {
     pub waiting: usize,
     /// The erasures that history still has to undergo. What they cover is hidden.
     pub erasures: usize,
+    /// The other roles of the database that can read the history, without superusers. `PUBLIC` stands for all.
+    #[serde(default)]
+    pub readers: Vec<String>,
     /// When it was set, Unix ms.
     pub changed_ms: Option<u64>,
 }
@@ -42,7 +45,8 @@ pub struct Database {
 #[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DatabaseRequest {
-    /// `postgres://USER:PASSWORD@HOST:PORT/DATABASE`. It is stored encrypted.
+    /// `postgres://USER:PASSWORD@HOST:PORT/DATABASE`, or libpq's `NAME=VALUE` pairs. It is stored encrypted. Its
+    /// `sslcert` and `sslkey` are PEM texts, not files.
     pub url: String,
     /// The CA of the server's certificate, in PEM. Default: the system's CAs.
     pub ca: Option<String>,

@@ -201,16 +201,8 @@ pub(crate) async fn connection(
     backbone: String,
 ) -> Result<Database, Error> {
     // The system's CAs are read from files.
-    let created = tokio::task::spawn_blocking(move || {
-        Database::new(&url, &backbone, ca.is_some(), || {
-            let config = ca
-                .as_deref()
-                .map_or_else(longspan_http::tls::system, longspan_http::tls::trusting_pem);
-            config
-                .map(Arc::unwrap_or_clone)
-                .map_err(|why| why.to_string())
-        })
-    });
+    let created =
+        tokio::task::spawn_blocking(move || Database::new(&url, &backbone, ca.as_deref()));
     let created = created
         .await
         .map_err(|why| Error::Unavailable(why.to_string()))?;

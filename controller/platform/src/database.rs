@@ -5,7 +5,12 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use longspan_api::{self as api, DatabaseRequest, DatabaseState, LimitUsage};
 use longspan_clock::unix_ms;
 use longspan_core::state::query;
-use longspan_proto::{features::HISTORY, ids::NodeId, text::hex, time::Utc};
+use longspan_proto::{
+    features::{CAPACITY, Feature, HISTORY},
+    ids::NodeId,
+    text::hex,
+    time::Utc,
+};
 use longspan_store::{
     self as store, Author, Resource,
     archive::{Archive, Mark, Mover, Setting},
@@ -13,6 +18,7 @@ use longspan_store::{
 };
 use longspan_topology::graph::country;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -34,12 +40,17 @@ const AUDIT_SWEEP: Duration = Duration::from_secs(600);
 const FIRST_ROUND: Duration = Duration::from_secs(6);
 /// Without a database, history is reported from this share of a limit: there must be time to set one up.
 const EARLY_WARNING: f64 = 0.25;
+/// How often the roles that can read the history are listed.
+const READERS_INTERVAL: Duration = Duration::from_secs(10);
+/// Roles that stand for anybody. Supabase's web API uses the last two.
+const OPEN_ROLES: [&str; 3] = ["PUBLIC", "anon", "authenticated"];
 
 /// See the [module](self).
 pub struct Database {
     cx: Context,
     /// The result of the last round, with why the database has failed.
     health: watch::Sender<Option<Result<(), String>>>,
+    readers: Mutex<Vec<String>>,
 }
 
 impl Database {
@@ -56,6 +67,7 @@ impl Database {
         Database {
             cx: cx.clone(),
             health: watch::Sender::new(None),
+            readers: Mutex::default(),
         }
     }
 
@@ -68,10 +80,10 @@ impl Database {
         Ok(self.archive().setting().read().await?.get(&()).cloned())
     }
 
-    async fn older_controller(&self) -> Result<Option<NodeId>, Error> {
+    async fn controller_without(&self, feature: Feature) -> Result<Option<NodeId>, Error> {
         self.cx
             .backbone
-            .inspect(|state| query::controller_without(state, HISTORY))
+            .inspect(move |state| query::controller_without(state, feature))
             .await
     }
 
@@ -113,7 +125,10 @@ impl Database {
             .borrow()
             .clone()
             .unwrap_or(Err("no response yet".into()));
-        let (state, problem) = match (&setting, health, self.older_controller().await?) {
+        let readers = setting
+            .as_ref()
+            .map_or_else(Vec::new, |_| self.readers.lock().clone());
+        let (state, problem) = match (&setting, health, self.controller_without(HISTORY).await?) {
             (None, ..) => {
                 let advice = "set a database with longspan database set, or shorten the retention";
                 let problem = format!("the store holds {used}; {advice}");
@@ -141,7 +156,10 @@ impl Database {
                          the erasures, then run longspan database set --force"
                     )
                 });
-                (DatabaseState::Connected, lost)
+                (
+                    DatabaseState::Connected,
+                    lost.or_else(|| exposure(&readers)),
+                )
             }
         };
         let erasures = (self.archive().erasures().read().await?.all())
@@ -157,6 +175,7 @@ impl Database {
                 .collect(),
             waiting: self.archive().waiting()?,
             erasures,
+            readers,
             changed_ms: setting.map(|setting| setting.changed_ms),
         })
     }
@@ -185,6 +204,15 @@ impl Database {
             ))
         };
         let owner = database.prepare().await.map_err(unusable)?;
+        // Controllers announce this feature from 0.9.0 on.
+        if database.needs_upgrade()
+            && let Some(id) = self.controller_without(CAPACITY).await?
+        {
+            return Err(Error::Refused(format!(
+                "controller {id} could not use this URL or the database's certificate; upgrade it first"
+            )));
+        }
+        let readers = database.readers().await.map_err(unusable)?;
         let is_retry = before.is_none() && owner == backbone;
         if let Some(why) =
             obstacle(before.as_deref(), &owner, &countries).filter(|_| !request.force && !is_retry)
@@ -230,6 +258,7 @@ impl Database {
             )
             .await?;
         }
+        *self.readers.lock() = readers;
         self.health.send_replace(Some(Ok(())));
         self.status().await
     }
@@ -309,7 +338,15 @@ impl Database {
                 }
             }
         };
-        tokio::join!(self.move_history(), trimming, sweeping);
+        let listing = async {
+            loop {
+                if let Ok(readers) = self.archive().readers().await {
+                    *self.readers.lock() = readers;
+                }
+                sleep(READERS_INTERVAL).await;
+            }
+        };
+        tokio::join!(self.move_history(), trimming, sweeping, listing);
     }
 
     async fn move_history(&self) {
@@ -320,7 +357,7 @@ impl Database {
         let mut erasures = self.archive().erasures().changes();
         loop {
             let must_wait = match self.setting().await {
-                Ok(Some(_)) => self.older_controller().await != Ok(None),
+                Ok(Some(_)) => self.controller_without(HISTORY).await != Ok(None),
                 _ => true,
             };
             let round = mover.round(unix_ms(), must_wait).await;
@@ -358,6 +395,17 @@ impl Drop for Database {
     fn drop(&mut self) {
         gauge!("longspan_database_failing").set(0);
     }
+}
+
+/// A role for reports is no problem, but one that stands for anybody is.
+fn exposure(readers: &[String]) -> Option<String> {
+    let open = OPEN_ROLES
+        .into_iter()
+        .filter(|open| readers.iter().any(|role| role == open));
+    let open = Vec::from_iter(open).join(", ");
+    (!open.is_empty()).then(|| {
+        format!("{open} can read the history, which names people; run REVOKE ALL ON longspan_history, longspan_meta FROM {open}")
+    })
 }
 
 fn parse_countries(codes: &[String]) -> Result<Vec<String>, Error> {

@@ -37,14 +37,6 @@ pub fn trusting(file: &Path, and_system: bool) -> io::Result<Arc<ClientConfig>> 
     config(roots)
 }
 
-/// Trusts only the CAs in this PEM text.
-pub fn trusting_pem(text: &str) -> io::Result<Arc<ClientConfig>> {
-    config(
-        parse(text)
-            .map_err(|why| io::Error::other(format!("cannot use the CA certificate: {why}")))?,
-    )
-}
-
 fn parse(text: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for ca in CertificateDer::pem_slice_iter(text.as_bytes()) {

@@ -4,6 +4,7 @@
 
 mod amf0;
 mod cdn_signature;
+mod connection_string;
 mod flv;
 mod forwarded;
 mod lesson;
@@ -38,6 +39,7 @@ pub type Target = fn(&[u8]);
 const TARGETS: &[(&str, Target)] = &[
     ("amf0", amf0::run),
     ("cdn_signature", cdn_signature::run),
+    ("connection_string", connection_string::run),
     ("flv", flv::run),
     ("forwarded", forwarded::run),
     ("lesson", lesson::run),

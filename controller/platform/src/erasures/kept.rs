@@ -26,6 +26,14 @@ const OF_PARTICIPANT: [(&str, &str); 3] = [
     ),
 ];
 
+/// After the removal of a room or a tenant. Deleting their [generations](crate::generations) at once would raise the floor
+/// above those that edges have just chosen in other rooms.
+const OF_ROOMS: (&str, &str) = (
+    "stream_names",
+    "the names of rooms and streams, which can be identities, in the store until the room has been unused for an \
+     hour, and in longspan events",
+);
+
 /// After every erasure.
 const OF_ALL: [(&str, &str); 5] = [
     ("audit", "earlier audit records, until they expire"),
@@ -82,6 +90,8 @@ impl Services {
                 live.map(|(kind, what, names)| (kind, format!("{}: {what}", list(&names)))),
             );
             found.extend(OF_PARTICIPANT.map(|(kind, detail)| (kind, detail.to_owned())));
+        } else {
+            found.push((OF_ROOMS.0, OF_ROOMS.1.to_owned()));
         }
         found.extend(OF_ALL.map(|(kind, detail)| (kind, detail.to_owned())));
         let kept = found.into_iter().map(|(kind, detail)| KeptData {

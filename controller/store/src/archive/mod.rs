@@ -6,16 +6,22 @@
 //! * `row`: what a [`Historic`] kind declares; `shelf`: reads one kind from both places.
 //! * `upkeep`: moves, trims and erases one kind; `mover`: does so for all.
 //! * `postgres`: connections and schema; `sql`: the statements.
+//! * `connection_string` and `options`: the syntax and meaning of its URL; `tls` and `legacy_certificate`: whom it trusts.
 
+mod connection_string;
+mod legacy_certificate;
 mod mover;
+mod options;
 mod postgres;
 mod row;
 mod shelf;
 mod sql;
 #[cfg(test)]
 mod system {
+    mod connections;
     mod tests;
 }
+mod tls;
 mod upkeep;
 
 use std::{
@@ -31,6 +37,7 @@ use tokio::sync::{Semaphore, watch};
 
 use self::upkeep::Upkeep;
 pub use self::{
+    connection_string::ConnectionString,
     mover::Mover,
     postgres::Database,
     row::{Columns, Erasure, Historic, Pool, Query, Retention, Stage, time_id},
@@ -172,6 +179,14 @@ impl Archive {
     /// The setting of the database.
     pub fn setting(&self) -> &Collection<Setting> {
         &self.shared.setting
+    }
+
+    /// The [other roles](Database::readers) that can read the database's history.
+    pub async fn readers(&self) -> Result<Vec<String>, Error> {
+        match self.shared.database().await? {
+            Some(database) => database.readers().await,
+            None => Ok(Vec::new()),
+        }
     }
 
     /// Whether the database has lost writes.

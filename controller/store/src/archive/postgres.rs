@@ -2,22 +2,20 @@
 
 use std::{
     error::Error as _,
-    net::IpAddr,
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use deadpool_postgres::{Manager, Object, Pool, PoolError};
 use futures_util::future::BoxFuture;
-use rustls::ClientConfig;
 use tokio::time::timeout;
-use tokio_postgres::{
-    Client, Config, NoTls, SimpleQueryMessage,
-    config::{Host, SslMode},
-    error::SqlState,
-};
+use tokio_postgres::{Client, NoTls, SimpleQueryMessage, error::SqlState};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::options::Options;
 use crate::Error;
 
 /// How long a request's transaction may take, with the wait for a connection.
@@ -54,41 +52,26 @@ pub struct Database {
     preferred: AtomicUsize,
     address: String,
     backbone: String,
+    needs_upgrade: Arc<AtomicBool>,
 }
 
 /// One host of the URL. The driver would try them in turn, but wait for ever for one that accepts and does not answer.
 struct Server {
+    name: String,
     requests: Pool,
     upkeep: Pool,
 }
 
 impl Database {
-    /// `backbone` tells this backbone's history from another's. TLS is required and verified, unless the URL has
-    /// `sslmode=disable` or names only this machine. The error never contains the password.
-    pub fn new(
-        url: &str,
-        backbone: &str,
-        has_own_ca: bool,
-        tls: impl FnOnce() -> Result<ClientConfig, String>,
-    ) -> Result<Database, String> {
-        let url = (url.replace("sslmode=verify-full", "sslmode=require"))
-            .replace("sslmode=verify-ca", "sslmode=require");
-        let all = parse(&url)?;
-        let mode = match all.get_ssl_mode() {
-            SslMode::Prefer if !has_own_ca && all.get_hosts().iter().all(is_local) => {
-                SslMode::Disable
-            }
-            SslMode::Prefer => SslMode::Require,
-            mode => mode,
-        };
-        let tls = match mode {
-            SslMode::Disable => None,
-            _ => Some(MakeRustlsConnect::new(tls()?)),
-        };
+    /// `backbone` tells this backbone's history from another's. `ca` is in PEM; without it, this blocks while it reads
+    /// the system's CAs. The error never contains the password.
+    pub fn new(url: &str, backbone: &str, ca: Option<&str>) -> Result<Database, String> {
+        let options = Options::new(url, ca)?;
+        let needs_upgrade = Arc::new(AtomicBool::new(!options.suit_older_controllers(url)));
+        let tls = options.tls.map(|tls| tls.config(needs_upgrade.clone()));
+        let tls = tls.transpose()?.map(MakeRustlsConnect::new);
         let mut servers = Vec::new();
-        for url in of_each_host(&url) {
-            let mut config = parse(&url)?;
-            config.ssl_mode(mode).application_name("longspan");
+        for (name, config) in options.servers {
             let pool = |size| {
                 let manager = match &tls {
                     Some(tls) => Manager::new(config.clone(), tls.clone()),
@@ -98,6 +81,7 @@ impl Database {
                 pool.map_err(|why| why.to_string())
             };
             servers.push(Server {
+                name,
                 requests: pool(REQUEST_CONNECTIONS)?,
                 upkeep: pool(UPKEEP_CONNECTIONS)?,
             });
@@ -105,7 +89,8 @@ impl Database {
         Ok(Database {
             servers,
             preferred: AtomicUsize::new(0),
-            address: address(&all),
+            address: options.address,
+            needs_upgrade,
             backbone: backbone.to_owned(),
         })
     }
@@ -115,9 +100,25 @@ impl Database {
         &self.address
     }
 
+    /// Whether controllers before 0.9.0 would refuse its URL, or a certificate that it has shown.
+    pub fn needs_upgrade(&self) -> bool {
+        self.needs_upgrade.load(Relaxed)
+    }
+
+    /// The roles that can read the history, other than ours, its owner and superusers; only `PUBLIC` if all can.
+    pub async fn readers(&self) -> Result<Vec<String>, Error> {
+        self.run(Purpose::Request, |client| {
+            Box::pin(async move {
+                let rows = client.query_typed(include_str!("readers.sql"), &[]).await?;
+                Ok(rows.iter().map(|row| row.get(0)).collect())
+            })
+        })
+        .await
+    }
+
     /// Creates the tables if there are none. Returns the backbone whose history they hold; empty: none.
     pub async fn prepare(&self) -> Result<String, Error> {
-        self.run(Purpose::Request, |client| {
+        self.run(Purpose::Write, |client| {
             Box::pin(async move {
                 let encoding = client.simple_query("SHOW server_encoding").await?;
                 let encoding = cell(&encoding, 0);
@@ -186,37 +187,47 @@ impl Database {
 
     /// Begins a transaction of at most this time, at the first server that accepts it.
     async fn begin(&self, purpose: Purpose, time: Duration) -> Result<Borrowed, Error> {
-        let ms = time.as_millis();
-        let begin = format!(
-            "BEGIN; SET LOCAL statement_timeout = {ms}; SET LOCAL idle_in_transaction_session_timeout = {ms}"
-        );
         let (count, first) = (self.servers.len(), self.preferred.load(Relaxed));
-        let (wait, mut failure) = (REQUEST_TIMEOUT / count.min(2) as u32, None);
+        let (wait, mut failures) = (REQUEST_TIMEOUT / count.min(2) as u32, Vec::new());
         for at in (first..first + count).map(|at| at % count) {
-            let Server { requests, upkeep } = &self.servers[at];
-            let pool = if purpose == Purpose::Request {
-                requests
-            } else {
-                upkeep
-            };
-            let start = async {
-                // After a restart of the server, every idle connection fails once.
-                let mut stale = pool.status().available;
-                loop {
-                    let connection = Borrowed(Some(pool.get().await?));
-                    match connection.client().batch_execute(&begin).await {
-                        Err(_) if stale > 0 => stale -= 1,
-                        begun => return begun.map(|()| connection).map_err(Error::from),
-                    }
-                }
-            };
-            match timeout(wait, start).await.unwrap_or(Err(late(wait))) {
+            let server = &self.servers[at];
+            let begun = timeout(wait, server.begin(purpose, time)).await;
+            let why = match begun.unwrap_or(Err(late(wait))) {
                 Ok(connection) => return Ok(connection),
-                Err(why) => failure = failure.or(Some(why)),
-            }
-            self.preferred.store((at + 1) % count, Relaxed);
+                Err(why) => why.reason(),
+            };
+            server.close_idle();
+            failures.push(match count {
+                1 => why,
+                _ => format!("{}: {why}", server.name),
+            });
+            // Another transaction may have found the primary meanwhile.
+            let _ = (self.preferred).compare_exchange(at, (at + 1) % count, Relaxed, Relaxed);
         }
-        Err(failure.unwrap_or(late(wait)))
+        Err(Error::Database(failures.join("; ")))
+    }
+}
+
+impl Server {
+    async fn begin(&self, purpose: Purpose, time: Duration) -> Result<Borrowed, Error> {
+        let pool = match purpose {
+            Purpose::Request => &self.requests,
+            _ => &self.upkeep,
+        };
+        if pool.status().available > 0 {
+            match Borrowed::begin(pool, time).await {
+                Ok(connection) => return Ok(connection),
+                Err(_) => self.close_idle(),
+            }
+        }
+        Borrowed::begin(pool, time).await
+    }
+
+    /// After a restart, a switchover or the loss of the server, each idle connection would fail once.
+    fn close_idle(&self) {
+        for pool in [&self.requests, &self.upkeep] {
+            pool.retain(|_, _| false);
+        }
     }
 }
 
@@ -224,34 +235,7 @@ fn late(time: Duration) -> Error {
     Error::Database(format!("no response within {time:?}"))
 }
 
-fn parse(url: &str) -> Result<Config, String> {
-    if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
-        return Err("the URL must be like postgres://USER:PASSWORD@HOST:5432/DATABASE".into());
-    }
-    let config: Config = url.parse().map_err(|why| without_values(&why))?;
-    let is_mangled = |host: &Host| matches!(host, Host::Tcp(name) if name.contains('@'));
-    let is_cut = config.get_dbname().is_some_and(|name| name.contains('@'));
-    if is_cut || config.get_hosts().iter().any(is_mangled) {
-        return Err(format!("the URL has a second @; {ESCAPE_ADVICE}"));
-    } else if config.get_hosts().is_empty() || config.get_user().is_none() {
-        return Err("the URL needs a user and a host".into());
-    }
-    Ok(config)
-}
-
-/// A URL for each of the hosts that follow the credentials.
-fn of_each_host(url: &str) -> Vec<String> {
-    let Some((credentials, rest)) = url.split_once('@') else {
-        return vec![url.to_owned()];
-    };
-    let (hosts, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    hosts
-        .split(',')
-        .map(|host| format!("{credentials}@{host}{rest}"))
-        .collect()
-}
-
-const ESCAPE_ADVICE: &str = "write @, /, ?, # and % in a password as %40, %2F, %3F, %23 and %25";
+const READ_ONLY: &str = "it is a standby or read-only; name the primary, or list all servers";
 const NOT_OURS: &str = "it does not hold this backbone's history; restore it, or start a new history with \
     longspan database set --force";
 
@@ -259,6 +243,21 @@ const NOT_OURS: &str = "it does not hold this backbone's history; restore it, or
 struct Borrowed(Option<Object>);
 
 impl Borrowed {
+    /// Reads need the primary too: a standby may lack rows that have left the store.
+    async fn begin(pool: &Pool, time: Duration) -> Result<Borrowed, Error> {
+        let ms = time.as_millis();
+        let begin = format!(
+            "BEGIN; SET LOCAL statement_timeout = {ms}; SET LOCAL idle_in_transaction_session_timeout = {ms}; \
+             SHOW transaction_read_only"
+        );
+        let connection = Borrowed(Some(pool.get().await?));
+        let read_only = connection.client().simple_query(&begin).await?;
+        match cell(&read_only, 0) {
+            "on" => Err(Error::Database(READ_ONLY.into())),
+            _ => Ok(connection),
+        }
+    }
+
     fn client(&self) -> &Client {
         self.0.as_ref().expect("it is returned only after its use")
     }
@@ -310,54 +309,23 @@ fn cell(messages: &[SimpleQueryMessage], column: usize) -> &str {
     found.unwrap_or_default()
 }
 
-fn is_local(host: &Host) -> bool {
-    match host {
-        Host::Tcp(name) => {
-            name == "localhost" || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-        }
-        Host::Unix(_) => true,
-    }
-}
-
-fn address(config: &Config) -> String {
-    let ports = config
-        .get_ports()
-        .iter()
-        .copied()
-        .cycle()
-        .chain(std::iter::repeat(5432));
-    let hosts = config
-        .get_hosts()
-        .iter()
-        .zip(ports)
-        .map(|(host, port)| match host {
-            Host::Tcp(name) if name.contains(':') => format!("[{name}]:{port}"),
-            Host::Tcp(name) => format!("{name}:{port}"),
-            Host::Unix(path) => path.display().to_string(),
-        });
-    let (user, hosts) = (
-        config.get_user().unwrap_or_default(),
-        Vec::from_iter(hosts).join(","),
-    );
-    format!(
-        "postgres://{user}@{hosts}/{}",
-        config.get_dbname().unwrap_or(user)
-    )
-}
-
-/// Why a URL is invalid. A password with a `?` can be taken for the name of an option, so only libpq's are named.
-fn without_values(error: &tokio_postgres::Error) -> String {
-    let cause = error.source().map(ToString::to_string).unwrap_or_default();
-    match cause.strip_prefix("unknown option `") {
-        Some(name) if name.starts_with("sslrootcert`") => {
-            "the URL cannot have sslrootcert; pass the CA with --ca-file".into()
-        }
-        Some(name) if !name.starts_with("ssl") => {
-            format!("the URL has an unknown option after its ?; {ESCAPE_ADVICE}")
-        }
-        _ => format!("invalid URL: {cause}"),
-    }
-}
+/// Words in the driver's errors, and what to say instead.
+const EXPLANATIONS: [(&str, &str); 4] = [
+    (
+        "UnknownIssuer",
+        "its certificate is not from a trusted CA; pass that CA with --database-ca-file, or use \
+         sslrootcert=system for a public one",
+    ),
+    (
+        "NotValidForName",
+        "its certificate is for another host; use that name, or sslmode=verify-ca with --database-ca-file",
+    ),
+    (
+        "does not support TLS",
+        "it has no TLS; enable that, or add ?sslmode=disable to the URL",
+    ),
+    ("does not allow writes", READ_ONLY),
+];
 
 impl From<tokio_postgres::Error> for Error {
     fn from(error: tokio_postgres::Error) -> Error {
@@ -369,14 +337,18 @@ impl From<tokio_postgres::Error> for Error {
                     refusal.message()
                 )
             }
+            (Some(refusal), _) if refusal.message().ends_with("no encryption") => {
+                format!(
+                    "{}; if it needs TLS, pass its CA with --database-ca-file",
+                    refusal.message()
+                )
+            }
             (Some(refusal), _) => refusal.message().to_owned(),
-            (None, Some(cause)) if cause.to_string().contains("UnknownIssuer") => {
-                "its certificate is not from a trusted CA; pass that CA with --ca-file".into()
+            (None, Some(cause)) => {
+                let text = format!("{error}: {cause}");
+                let known = EXPLANATIONS.iter().find(|(words, _)| text.contains(words));
+                known.map_or(text, |(_, explanation)| (*explanation).into())
             }
-            (None, Some(cause)) if cause.to_string().contains("does not support TLS") => {
-                "it has no TLS; enable that, or add ?sslmode=disable to the URL".into()
-            }
-            (None, Some(cause)) => format!("{error}: {cause}"),
             (None, None) => error.to_string(),
         })
     }

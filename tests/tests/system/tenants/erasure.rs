@@ -111,6 +111,7 @@ async fn a_removed_tenant_is_erased_also_at_an_edge_that_was_down() {
         "{report}"
     );
     assert!(report.contains("backups"), "{report}");
+    assert!(report.contains("names of rooms and streams"), "{report}");
     let is_free = async || {
         admin
             .try_post("/tenants", json!({"tenant": "north"}))

@@ -144,7 +144,11 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         ["--ca-file", ca_file.to_str().unwrap(), "--countries", "hk"],
     );
     for (url, options, why) in [
-        (format!("{url}?sslmode=require"), &[][..], "--ca-file"),
+        (
+            format!("{url}?sslmode=require"),
+            &[][..],
+            "--database-ca-file",
+        ),
         (
             url.replace("word", "wort"),
             &with_ca,

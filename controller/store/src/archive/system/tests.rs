@@ -104,8 +104,7 @@ struct World {
 }
 
 fn connect(setting: &Setting) -> Database {
-    let no_tls = || Err("no TLS".into());
-    Database::new(&setting.sealed_url, &setting.backbone, false, no_tls).unwrap()
+    Database::new(&setting.sealed_url, &setting.backbone, None).unwrap()
 }
 
 impl World {
@@ -631,7 +630,7 @@ async fn a_server_that_accepts_and_never_answers_is_passed_over() {
     let url = postgres
         .url()
         .replacen('@', &format!("@{},", silent.local_addr().unwrap()), 1);
-    let database = Database::new(&url, "ours", false, || Err("no TLS".into())).unwrap();
+    let database = Database::new(&url, "ours", None).unwrap();
     let is_prepared = async || database.prepare().await.is_ok();
     eventually("the second server", is_prepared).await;
     assert_eq!(rows(&postgres, "true"), 0);
@@ -641,32 +640,4 @@ async fn a_server_that_accepts_and_never_answers_is_passed_over() {
 fn an_empty_cursor_keeps_the_upper_bound() {
     let query = Query::default().below(Some("l-5"));
     assert_eq!(query.below(Some("")).below, "l-5");
-}
-
-#[test]
-fn a_mistaken_url_is_explained_without_its_password() {
-    for (url, advice) in [
-        ("host=db password=hush", "must be like postgres://"),
-        ("postgres://ann:hush@hush@db/x", "second @"),
-        ("postgres://ann:x@db/x?hush=1", "unknown option"),
-        ("postgres://ann:hush@db/x?sslrootcert=ca.pem", "--ca-file"),
-        ("postgres://db/x", "needs a user"),
-        // Another machine is reached only with TLS.
-        ("postgres://ann:hush@db/x", "no CAs"),
-        (
-            "postgres://ann:hush@localhost/x?sslmode=verify-full",
-            "no CAs",
-        ),
-    ] {
-        let why = Database::new(url, "", false, || Err("no CAs".into()))
-            .err()
-            .expect(url);
-        assert!(
-            why.contains(advice) && !why.contains("hush"),
-            "{url}: {why}"
-        );
-    }
-    let url = "postgresql://ann:hush@db1,[::1]:6432/x?sslmode=disable";
-    let database = Database::new(url, "", false, || Err("no CAs".into())).unwrap();
-    assert_eq!(database.address(), "postgres://ann@db1:5432,[::1]:6432/x");
 }
