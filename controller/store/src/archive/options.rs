@@ -30,7 +30,7 @@ const IGNORED: &str = "client_encoding fallback_application_name load_balance_ho
 const RESTRICTED: &[(&str, &[&str], &str)] = &[
     (
         "target_session_attrs",
-        &["any", "primary", "read-write"],
+        &["any", "primary", "read-write", "prefer-standby"],
         "history needs the primary",
     ),
     ("gssencmode", &["disable", "prefer"], "use TLS"),
@@ -120,11 +120,13 @@ impl Host {
         self.address.is_none() && self.name.starts_with('/')
     }
 
+    /// Another machine's name with a loopback address is a tunnel.
     fn is_local(&self) -> bool {
-        match self.address.or(self.name.parse().ok()) {
-            Some(address) => address.is_loopback(),
-            None => self.name == "localhost" || self.is_socket(),
-        }
+        let is_loopback = |address: IpAddr| address.is_loopback();
+        self.address.is_none_or(is_loopback)
+            && (self.name == "localhost"
+                || self.name.parse().is_ok_and(is_loopback)
+                || self.is_socket())
     }
 
     fn label(&self) -> String {
@@ -321,6 +323,7 @@ mod tests {
             ("db?sslmode=disable", None, None),
             ("localhost,[::1],%2Frun", None, None),
             ("localhost", Some(""), full),
+            ("db?hostaddr=127.0.0.1", None, full),
             ("localhost,db", None, full),
             ("localhost?host=db", None, full),
             ("localhost?hostaddr=192.0.2.1", None, full),
