@@ -1,8 +1,9 @@
 //! The configuration of an edge.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use longspan_access::{auth, webhook};
+use longspan_http::keep_alive::BALANCER_IDLE;
 use longspan_rooms::steering;
 use longspan_streams::transcoding;
 use longspan_tls::Certificate;
@@ -28,6 +29,8 @@ pub struct Config {
     pub webhook: Option<webhook::Config>,
     /// Where users are, and how they are steered.
     pub steering: steering::Config,
+    /// See [`Balancer`].
+    pub balancer: Balancer,
     /// Where recordings are kept.
     pub recording: longspan_recording::Config,
     /// Whether and how it transcodes video.
@@ -44,6 +47,33 @@ pub struct Tls {
     pub http: Option<SocketAddr>,
     /// The address of the RTMPS listener (TCP).
     pub rtmp: Option<SocketAddr>,
+}
+
+/// How the edge works with a load balancer. [`steering::Config`] has the trusted addresses.
+#[derive(Debug, Clone)]
+pub struct Balancer {
+    /// Those of [`Balancer::LISTENERS`] at which connections from trusted addresses begin with a PROXY protocol header.
+    pub proxy_protocol: Vec<String>,
+    /// How long an HTTP connection from a trusted address may be idle.
+    pub idle: Duration,
+    /// How long the edge still admits users after its health check has begun to fail for a drain or a stop.
+    pub drain_delay: Duration,
+}
+
+impl Balancer {
+    /// The names of the TCP listeners.
+    pub const LISTENERS: [&str; 4] = ["http", "https", "rtmp", "rtmps"];
+}
+
+impl Default for Balancer {
+    fn default() -> Balancer {
+        Balancer {
+            proxy_protocol: Vec::new(),
+            idle: BALANCER_IDLE,
+            // Two failed checks that are 5 s apart, and 5 s for that to take effect.
+            drain_delay: Duration::from_secs(15),
+        }
+    }
 }
 
 /// Limits and timeouts of an edge.

@@ -11,12 +11,13 @@ mod edge;
 mod http;
 mod listener;
 mod listeners;
+mod proxy_protocol;
 pub mod sample;
 mod shared;
 mod swarms;
 
 pub use bind_error::BindError;
-pub use config::{Config, Limits, Tls};
+pub use config::{Balancer, Config, Limits, Tls};
 pub use edge::{Edge, Handle};
 pub use http::openapi;
 pub use listeners::Addresses;

@@ -16,6 +16,8 @@ use tokio::{
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 
+use crate::proxy_protocol;
+
 /// The pause after a failed accept, usually because the process is out of file descriptors: some
 /// will be closed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -34,6 +36,8 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 pub(crate) struct Listener {
     tcp: TcpListener,
     tls: Option<Acceptor>,
+    /// Whether trusted proxies use the PROXY protocol here.
+    is_proxied: bool,
 }
 
 /// The most connections of all listeners of a protocol together.
@@ -48,7 +52,8 @@ pub(crate) struct Limit {
 pub(crate) struct Accepted {
     tcp: TcpStream,
     tls: Option<Acceptor>,
-    pub(crate) peer: SocketAddr,
+    is_proxied: bool,
+    peer: SocketAddr,
     pub(crate) permit: Slot,
 }
 
@@ -56,6 +61,29 @@ pub(crate) struct Accepted {
 pub(crate) type Socket = Either<TcpStream, longspan_tls::Stream>;
 
 impl Accepted {
+    /// The client's address; call it before any other read. `None`: a proxy has not sent the header that it must send.
+    /// The header is never optional, because a proxy that adds none would pass on a client's own.
+    pub(crate) async fn client(&mut self, streams: &Streams) -> Option<SocketAddr> {
+        if !self.is_proxied || !streams.rooms.steering.proxies.trusts(self.peer.ip()) {
+            return Some(self.peer);
+        }
+        match proxy_protocol::read(&mut self.tcp, streams.limits.setup).await {
+            Ok(client) => self.peer = client.map_or(self.peer, canonical),
+            Err(error) => {
+                // A TCP health check closes its connection without a header.
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::InvalidData | io::ErrorKind::TimedOut
+                ) {
+                    rejected("proxy_protocol");
+                }
+                tracing::debug!(peer = %self.peer, %error, "no valid PROXY protocol header");
+                return None;
+            }
+        }
+        Some(self.peer)
+    }
+
     /// The first byte that the client sends, which stays to be read. `None` if none comes within `limit`.
     pub(crate) async fn first_byte(&self, limit: Duration) -> Option<u8> {
         let mut first = [0];
@@ -97,7 +125,11 @@ impl Accepted {
 
 impl Listener {
     /// `[::]` accepts IPv4 too, whatever `net.ipv6.bindv6only` says.
-    pub(crate) fn bind(address: SocketAddr, tls: Option<Acceptor>) -> io::Result<Listener> {
+    pub(crate) fn bind(
+        address: SocketAddr,
+        tls: Option<Acceptor>,
+        is_proxied: bool,
+    ) -> io::Result<Listener> {
         let socket = match address {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -110,6 +142,7 @@ impl Listener {
         Ok(Listener {
             tcp: socket.listen(BACKLOG)?,
             tls,
+            is_proxied,
         })
     }
 
@@ -157,10 +190,15 @@ impl Listener {
                 return Some(Accepted {
                     tcp,
                     tls: self.tls.clone(),
-                    peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+                    is_proxied: self.is_proxied,
+                    peer: canonical(peer),
                     permit,
                 });
             }
         }
     }
+}
+
+fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
 }

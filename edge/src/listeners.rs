@@ -5,7 +5,11 @@ use std::{io, net::SocketAddr};
 use longspan_tls::{ACME_PROTOCOL, Acceptor};
 use longspan_webrtc::turn;
 
-use crate::{bind_error::BindError, config::Tls, listener::Listener};
+use crate::{
+    bind_error::BindError,
+    config::{Balancer, Tls},
+    listener::Listener,
+};
 
 /// The listeners of an edge.
 pub(crate) struct Listeners {
@@ -60,9 +64,10 @@ impl Listeners {
         http: SocketAddr,
         rtmp: SocketAddr,
         tls: Option<&Tls>,
+        balancer: &Balancer,
     ) -> Result<(Listeners, Addresses), BindError> {
-        let http = listen(("http", "http.listen"), http, None)?;
-        let rtmp = listen(("rtmp", "rtmp.listen"), rtmp, None)?;
+        let http = listen(("http", "http.listen"), http, None, balancer)?;
+        let rtmp = listen(("rtmp", "rtmp.listen"), rtmp, None, balancer)?;
         let mut addresses = Addresses {
             http: http.1,
             rtmp: rtmp.1,
@@ -81,14 +86,14 @@ impl Listeners {
             let protocols = ["h2", "http/1.1", ACME_PROTOCOL, turn::ALPN];
             let tls = Acceptor::new(tls.certificate.clone(), &protocols)?;
             let names = ("https", "http.tls_listen");
-            let (listener, bound) = listen(names, address, Some(tls))?;
+            let (listener, bound) = listen(names, address, Some(tls), balancer)?;
             listeners.http.push(listener);
             addresses.https = Some(bound);
         }
         if let Some(address) = tls.rtmp {
             let tls = Acceptor::new(tls.certificate.clone(), &[])?;
             let names = ("rtmps", "rtmp.tls_listen");
-            let (listener, bound) = listen(names, address, Some(tls))?;
+            let (listener, bound) = listen(names, address, Some(tls), balancer)?;
             listeners.rtmp.push(listener);
             addresses.rtmps = Some(bound);
         }
@@ -100,6 +105,7 @@ fn listen(
     (what, key): (&'static str, &'static str),
     address: SocketAddr,
     tls: Option<Acceptor>,
+    balancer: &Balancer,
 ) -> Result<(Listener, SocketAddr), BindError> {
     let failed = |source: io::Error| match source.kind() {
         io::ErrorKind::AddrInUse => BindError::InUse { what, key, address },
@@ -109,7 +115,8 @@ fn listen(
             source,
         },
     };
-    let listener = Listener::bind(address, tls);
+    let is_proxied = balancer.proxy_protocol.iter().any(|name| name == what);
+    let listener = Listener::bind(address, tls, is_proxied);
     let listener = listener.map_err(failed)?;
     let bound = listener.address().map_err(failed)?;
     Ok((listener, bound))

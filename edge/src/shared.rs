@@ -25,6 +25,7 @@ pub(crate) struct Shared {
     pub(crate) check_budget: parking_lot::Mutex<crate::check_budget::CheckBudget>,
     pub(crate) probe_budget: parking_lot::Mutex<crate::check_budget::CheckBudget>,
     pub(crate) swarms: crate::swarms::Swarms,
+    pub(crate) balancer: crate::config::Balancer,
     pub(crate) region: Region,
     pub(crate) http_url: String,
     /// The same if the operator or a certificate names it, so that it is valid for all clients.

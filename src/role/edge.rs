@@ -42,6 +42,7 @@ pub async fn bind(
     let public = PublicTls::open(&config)?;
     let limits = limits(&config)?;
     let steering = edge_steering::load(&config)?;
+    let balancer = edge_steering::balancer(&config.proxy)?;
     let recording = recording(&config)?;
     let transcoding = transcoding(&config.transcoding)?;
     let warnings = lacks_url(&config);
@@ -73,6 +74,7 @@ pub async fn bind(
         auth: auth(&config.auth)?,
         webhook: webhook(&config.auth)?,
         steering,
+        balancer,
         recording,
         transcoding,
         limits,

@@ -155,7 +155,8 @@ async fn authorize(State(token): State<Arc<str>>, request: Request, next: Next) 
     } else {
         let body =
             json!({ "error": "unauthorized", "message": "the admin token is missing or invalid" });
-        (StatusCode::UNAUTHORIZED, Json(body)).into_response()
+        let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
+        (StatusCode::UNAUTHORIZED, challenge, Json(body)).into_response()
     }
 }
 

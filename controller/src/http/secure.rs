@@ -4,10 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use axum::Router;
 use hyper::server::conn::http1;
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    service::TowerToHyperService,
-};
+use hyper_util::{rt::TokioIo, service::TowerToHyperService};
+use longspan_http::keep_alive::{BALANCER_IDLE, KeepAlive};
 use longspan_tls::Listener;
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -15,8 +13,8 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 /// Connections at once; further ones are closed.
 // limit: HTTPS connections to a controller | node: none | A further one is closed
 const CONNECTIONS: usize = 2_048;
-/// How long a connection may wait for the headers of its next request.
-const IDLE: Duration = Duration::from_secs(30);
+/// How long a client may take to send the headers of a request.
+const HEADERS: Duration = Duration::from_secs(30);
 
 /// Serves until `shutdown`, and then finishes the requests under way.
 pub async fn serve(router: Router, mut listener: Listener, shutdown: CancellationToken) {
@@ -27,9 +25,12 @@ pub async fn serve(router: Router, mut listener: Listener, shutdown: Cancellatio
             continue;
         };
         let service = TowerToHyperService::new(router.clone());
+        // Idle connections must not keep other clients out.
+        let idle = (slots.available_permits() > CONNECTIONS / 2).then_some(BALANCER_IDLE);
+        let (timer, stream) = KeepAlive::new(stream, idle);
         let mut connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(IDLE)
+            .timer(timer)
+            .header_read_timeout(HEADERS)
             .serve_connection(TokioIo::new(stream), service);
         let shutdown = shutdown.clone();
         connections.spawn(async move {

@@ -27,6 +27,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use longspan_http::keep_alive::KeepAlive;
 use longspan_messages::shared_socket::{OwnedSocket, SharedSocket};
 use longspan_rooms::pools::Slot;
 use longspan_streams::rare;
@@ -49,8 +50,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves it until it ends or the edge stops. Each protocol's future is boxed, so that a connection takes only the
 /// memory of its own.
-pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Router) {
-    let peer = accepted.peer;
+pub(crate) async fn serve(shared: Arc<Shared>, mut accepted: Accepted, router: Router) {
+    let Some(peer) = Box::pin(accepted.client(&shared.streams)).await else {
+        return;
+    };
     if let Some(webrtc) = &shared.webrtc
         && let Some(first) = accepted.first_byte(shared.streams.limits.setup).await
         && is_webrtc(first)
@@ -62,14 +65,18 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
         return;
     };
     let (stall, slot) = (shared.streams.limits.stall, Arc::new(slot));
+    let is_balancer = shared.rooms.steering.proxies.trusts(peer.ip());
+    let keep_alive = is_balancer.then_some(shared.balancer.idle);
     match socket {
         Either::Left(tcp) => {
             let owned = OwnedSocket::new(tcp);
             let service = service(router, peer, slot, Some(owned.shared().clone()));
-            let io = TokioIo::new(WriteTimeout::new(owned, stall));
-            let connection = http1(&shared).serve_connection(io, service).with_upgrades();
+            let (timer, io) = KeepAlive::new(WriteTimeout::new(owned, stall), keep_alive);
+            let connection = http1(&shared, timer)
+                .serve_connection(TokioIo::new(io), service)
+                .with_upgrades();
             let end = http1::UpgradeableConnection::graceful_shutdown;
-            Box::pin(run(&shared, peer, connection, end, pending())).await;
+            Box::pin(run(&shared, peer, connection, end, pending(), pending())).await;
         }
         Either::Right(mut tls) => {
             let is_http2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
@@ -88,16 +95,26 @@ pub(crate) async fn serve(shared: Arc<Shared>, accepted: Accepted, router: Route
             let service = service(router, peer, slot, None);
             let io = WriteTimeout::new(tls, stall);
             let activity = io.activity();
-            let io = TokioIo::new(io);
             if is_http2 {
-                let connection = http2(&shared).serve_connection(io, service);
-                let idle = idle(&activity, 2 * stall);
+                let connection = http2(&shared).serve_connection(TokioIo::new(io), service);
+                let idle = idle(&activity, keep_alive.unwrap_or_default().max(2 * stall));
                 let end = http2::Connection::graceful_shutdown;
-                Box::pin(run(&shared, peer, connection, end, idle)).await;
+                Box::pin(run(
+                    &shared,
+                    peer,
+                    connection,
+                    end,
+                    idle,
+                    rare(left_balancer(&shared)),
+                ))
+                .await;
             } else {
-                let connection = http1(&shared).serve_connection(io, service).with_upgrades();
+                let (timer, io) = KeepAlive::new(io, keep_alive);
+                let connection = http1(&shared, timer)
+                    .serve_connection(TokioIo::new(io), service)
+                    .with_upgrades();
                 let end = http1::UpgradeableConnection::graceful_shutdown;
-                Box::pin(run(&shared, peer, connection, end, pending())).await;
+                Box::pin(run(&shared, peer, connection, end, pending(), pending())).await;
             }
         }
     }
@@ -110,6 +127,16 @@ async fn idle(activity: &AtomicBool, interval: Duration) {
         if !activity.swap(false, Ordering::Relaxed) {
             return;
         }
+    }
+}
+
+/// Returns when a load balancer has stopped sending users here. One that passes TCP through moves only new connections.
+async fn left_balancer(shared: &Shared) {
+    let admission = &shared.rooms.admission;
+    admission.wait_until_open().await;
+    admission.wait_until_closed().await;
+    if !admission.leaves_balancer() {
+        pending().await
     }
 }
 
@@ -133,9 +160,9 @@ fn service(
     })
 }
 
-fn http1(shared: &Shared) -> http1::Builder {
+fn http1(shared: &Shared, timer: KeepAlive) -> http1::Builder {
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new())
+    http.timer(timer)
         .header_read_timeout(shared.streams.limits.setup)
         .max_buf_size(WRITE_BUFFER);
     http
@@ -150,17 +177,26 @@ fn http2(shared: &Shared) -> http2::Builder<Tasks> {
     http
 }
 
-/// Drives a connection. `end` makes it finish what was asked, and take nothing new.
+/// Drives a connection. `end` makes it finish what was asked, and take nothing new; after `retired` it has no time
+/// limit for that.
 async fn run<C: Future<Output = hyper::Result<()>>>(
     shared: &Shared,
     peer: SocketAddr,
     connection: C,
-    end: impl FnOnce(Pin<&mut C>),
+    end: impl Fn(Pin<&mut C>),
     idle: impl Future<Output = ()>,
+    retired: impl Future<Output = ()>,
 ) {
     let mut connection = pin!(connection);
+    let served = async {
+        tokio::select! {
+            result = connection.as_mut() => return result,
+            () = retired => end(connection.as_mut()),
+        }
+        connection.as_mut().await
+    };
     let ended = tokio::select! {
-        result = connection.as_mut() => Some(result),
+        result = served => Some(result),
         () = rare(shared.streams.stop.cancelled()) => None,
         () = rare(shared.rooms.admission.wait_for_eviction()) => None,
         () = idle => None,

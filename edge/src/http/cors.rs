@@ -22,7 +22,7 @@ pub(super) async fn allow_any_origin(request: Request, next: Next) -> Response {
     let headers = response.headers_mut();
     let any = HeaderValue::from_static("*");
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, any);
-    let readable = "Location, ETag, Link, Retry-After, Accept-Patch, Age";
+    let readable = "Location, ETag, Link, Retry-After, Accept-Patch, Age, WWW-Authenticate";
     let readable = HeaderValue::from_static(readable);
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, readable);
     if let Some(types) = accept_post {

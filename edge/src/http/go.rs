@@ -14,8 +14,7 @@ use axum::{
 use bytes::Bytes;
 use longspan_proto::ids::Room;
 use longspan_rooms::{Action, steering::Choice};
-use serde::Serialize;
-use utoipa::{IntoResponses, ToSchema};
+use utoipa::IntoResponses;
 
 use super::{
     caller::Caller,
@@ -42,13 +41,6 @@ enum Redirect {
     /// To the same path without `/go` at the best edge
     #[response(status = 307, headers(("Location" = String, description = "The URL, with a credential if one is needed")))]
     Temporary,
-}
-
-/// The edge that has responded.
-#[derive(Serialize, ToSchema)]
-struct Pong {
-    /// Node ID.
-    edge: String,
 }
 
 /// Play HTTP-FLV or fragmented MP4 at the best edge
@@ -174,14 +166,6 @@ pub(super) async fn edges(
         edge
     });
     Ok((NO_STORE, Json(edges.collect::<Vec<_>>())).into_response())
-}
-
-/// Check that a URL leads to an edge
-#[utoipa::path(get, path = "/go/ping", operation_id = "go_ping", tag = "steering", security(()),
-    responses((status = OK, description = "The edge", body = Pong)))]
-pub(super) async fn ping(State(shared): App) -> Response {
-    let edge = shared.streams.node.id().to_string();
-    (NO_STORE, Json(Pong { edge })).into_response()
 }
 
 async fn media(shared: &Shared, target: &Target, caller: &Caller) -> Result<Response, ApiError> {

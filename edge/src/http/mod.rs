@@ -10,6 +10,7 @@ mod cors;
 mod decks;
 mod error;
 mod go;
+mod health;
 mod hls;
 mod ice;
 mod lingering;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use axum::{
     Json, Router,
     extract::{DefaultBodyLimit, Request},
-    http::{Extensions, HeaderMap, Method, StatusCode, Uri, Version, header},
-    middleware::{from_fn, from_fn_with_state},
+    http::{Extensions, HeaderMap, HeaderValue, Method, StatusCode, Uri, Version, header},
+    middleware::{from_fn, from_fn_with_state, map_response, map_response_with_state},
+    response::Response,
     routing::{connect, get},
 };
 use longspan_webrtc::MAX_OFFER;
@@ -18,8 +19,8 @@ use utoipa::{
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    bundle, cdn, check, cors, decks, error::ApiError, go, hls, live, livekit, messages, p2p, page,
-    playback, redirect, replay, room, room_admin, webrtc,
+    bundle, cdn, check, cors, decks, error::ApiError, go, health, hls, live, livekit, messages,
+    p2p, page, playback, redirect, replay, room, room_admin, webrtc,
 };
 use crate::shared::Shared;
 
@@ -83,7 +84,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(go::whep, go::check_go_whep))
         .routes(routes!(go::classroom))
         .routes(routes!(go::edges))
-        .routes(routes!(go::ping))
+        .routes(routes!(health::ping))
         .layer(DefaultBodyLimit::max(2 * MAX_OFFER));
     let playback = OpenApiRouter::new()
         .routes(routes!(playback::report, playback::probe))
@@ -129,6 +130,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .route_layer(gzip)
         .merge(webrtc.routes(routes!(live::file)).layer(elsewhere()))
         .merge(go)
+        .routes(routes!(health::check))
         .merge(admin)
         .merge(playback)
         .merge(check)
@@ -142,10 +144,23 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
 }
 
 pub(crate) fn router(shared: Arc<Shared>) -> Router {
-    Router::from(routes(Some(shared.clone())).with_state(shared))
+    Router::from(routes(Some(shared.clone())).with_state(shared.clone()))
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_method)
         .layer(from_fn(cors::allow_any_origin))
+        .layer(map_response(challenge))
+        .layer(map_response_with_state(shared, health::close_when_leaving))
+}
+
+/// Every 401 must name an authentication scheme (RFC 9110 §15.5.2).
+async fn challenge(mut response: Response) -> Response {
+    if response.status() == StatusCode::UNAUTHORIZED {
+        let bearer = HeaderValue::from_static("Bearer realm=\"longspan\"");
+        response
+            .headers_mut()
+            .insert(header::WWW_AUTHENTICATE, bearer);
+    }
+    response
 }
 
 /// The OpenAPI document of an edge's HTTP routes.

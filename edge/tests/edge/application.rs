@@ -40,14 +40,14 @@ async fn answer(State(asked): State<Asked>, Json(question): Json<Value>) -> Resp
     }
 }
 
-struct Application {
+pub struct Application {
     asked: Asked,
     url: String,
     _server: AbortOnDropHandle<std::io::Result<()>>,
 }
 
 impl Application {
-    async fn start() -> Application {
+    pub async fn start() -> Application {
         let asked = Asked::default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/longspan", listener.local_addr().unwrap());
@@ -60,7 +60,7 @@ impl Application {
         }
     }
 
-    fn config(&self) -> webhook::Config {
+    pub fn config(&self) -> webhook::Config {
         webhook::Config {
             url: self.url.parse().unwrap(),
             timeout: TIMEOUT,
@@ -68,7 +68,7 @@ impl Application {
         }
     }
 
-    fn asked(&self) -> Vec<Value> {
+    pub fn asked(&self) -> Vec<Value> {
         self.asked.lock().unwrap().clone()
     }
 }

@@ -72,6 +72,7 @@ impl Backbone {
             auth: auth_config(false),
             webhook: None,
             steering: Default::default(),
+            balancer: Default::default(),
             recording: Default::default(),
             transcoding: Default::default(),
             limits: Limits::default(),

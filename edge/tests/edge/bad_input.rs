@@ -145,6 +145,7 @@ async fn a_port_in_use_is_named() {
         },
         webhook: None,
         steering: Default::default(),
+        balancer: Default::default(),
         recording: Default::default(),
         transcoding: Default::default(),
         limits: Limits::default(),

@@ -228,6 +228,7 @@ impl Logs {
                 auth,
                 webhook: None,
                 steering: Default::default(),
+                balancer: Default::default(),
                 recording: Default::default(),
                 transcoding: Default::default(),
                 limits,

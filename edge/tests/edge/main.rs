@@ -5,6 +5,7 @@ mod application;
 mod audio;
 mod backbone;
 mod bad_input;
+mod balancer;
 mod bundle;
 mod check;
 mod client;

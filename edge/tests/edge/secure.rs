@@ -41,6 +41,18 @@ pub struct Identity {
     pem: String,
 }
 
+impl Identity {
+    /// Listeners on free ports.
+    pub fn tls(&self) -> Tls {
+        let any = Some(([127, 0, 0, 1], 0).into());
+        Tls {
+            certificate: self.certificate.clone(),
+            http: any,
+            rtmp: any,
+        }
+    }
+}
+
 pub fn identity() -> Identity {
     let key = rcgen::KeyPair::generate().unwrap();
     let params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
@@ -58,13 +70,7 @@ async fn edge(identity: &Identity) -> (Backbone, TempDir) {
 }
 
 pub async fn edge_with(identity: &Identity, limits: Limits) -> (Backbone, TempDir) {
-    let any = Some(([127, 0, 0, 1], 0).into());
-    let tls = Tls {
-        certificate: identity.certificate.clone(),
-        http: any,
-        rtmp: any,
-    };
-    let edge = Backbone::secure(tls, limits).await;
+    let edge = Backbone::secure(identity.tls(), limits).await;
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("ca.pem"), &identity.pem).unwrap();
     (edge, folder)
@@ -193,6 +199,15 @@ async fn http_1_and_a_new_certificate_are_served() {
 
 /// A TLS connection to the edge that offers one protocol.
 pub async fn connect(edge: &Backbone, identity: &Identity, protocol: &str) -> TlsStream<TcpStream> {
+    let tcp = TcpStream::connect(edge.addresses.https.unwrap()).await;
+    handshake(tcp.unwrap(), identity, protocol).await
+}
+
+pub async fn handshake(
+    tcp: TcpStream,
+    identity: &Identity,
+    protocol: &str,
+) -> TlsStream<TcpStream> {
     let mut roots = RootCertStore::empty();
     let certificate = CertificateDer::from_pem_slice(identity.pem.as_bytes()).unwrap();
     roots.add(certificate).unwrap();
@@ -203,9 +218,6 @@ pub async fn connect(edge: &Backbone, identity: &Identity, protocol: &str) -> Tl
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![protocol.into()];
-    let tcp = TcpStream::connect(edge.addresses.https.unwrap())
-        .await
-        .unwrap();
     let host = ServerName::try_from("localhost").unwrap();
     TlsConnector::from(Arc::new(config))
         .connect(host, tcp)

@@ -1,8 +1,9 @@
 //! The HTTP/1.1 client of all roles and commands. It follows no redirects and uses no proxy.
-//! Servers compress shared responses with [`gzip`].
+//! Servers compress shared responses with [`gzip`], and time idle connections with [`keep_alive`].
 
 mod connector;
 pub mod gzip;
+pub mod keep_alive;
 pub mod tls;
 
 use std::{io, time::Duration};

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use longspan_proto::time::Time;
 
+/// A load balancer that has not checked the edge's health for this long is gone.
+const BALANCER_SILENCE: Duration = Duration::from_secs(300);
+
 /// Whether users are admitted, and how long those connected may stay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum AdmissionState {
@@ -26,14 +29,62 @@ pub struct AdmissionPolicy {
     deadline: Option<Time>,
     is_expired: bool,
     is_stopping: bool,
+    will_stop: bool,
+    /// When the health check last passed, and how long its load balancer takes to notice a failure.
+    balancer: Option<(Time, Duration)>,
+    /// Until then a leaving edge still admits the users that the load balancer sends.
+    open_until: Option<Time>,
 }
 
 impl AdmissionPolicy {
     /// The directory says that the edge is drained and how long those connected may stay, or, if
     /// None, that it is not drained.
     pub fn set_drain(&mut self, now: Time, time_left: Option<Duration>) {
+        if let Some(time_left) = time_left {
+            self.start_delay(now);
+            // Users need the other half to move.
+            self.open_until = self.open_until.map(|it| it.min(now + time_left / 2));
+        }
         self.deadline = time_left.map(|time_left| now + time_left);
         self.handle_timeout(now);
+    }
+
+    /// Whether a load balancer's health check passes. If so, the edge will admit users for `delay` after it starts to fail.
+    pub fn check_health(&mut self, now: Time, delay: Duration) -> bool {
+        if !self.is_leaving() {
+            self.balancer = Some((now, delay));
+        }
+        !self.is_leaving()
+    }
+
+    /// The edge will stop. Returns until when it should wait for a load balancer.
+    pub fn announce_stop(&mut self, now: Time) -> Option<Time> {
+        self.start_delay(now);
+        self.will_stop = true;
+        self.open_until
+    }
+
+    /// The edge cannot serve users, so it waits for no load balancer.
+    pub fn skip_delay(&mut self) {
+        (self.balancer, self.open_until) = (None, None);
+    }
+
+    fn start_delay(&mut self, now: Time) {
+        if !self.is_leaving() {
+            self.balancer
+                .take_if(|(at, _)| *at + BALANCER_SILENCE < now);
+            self.open_until = self.balancer.map(|(_, delay)| now + delay);
+        }
+    }
+
+    /// Whether the edge is drained or stops, even if it still admits users.
+    pub fn is_leaving(&self) -> bool {
+        self.deadline.is_some() || self.will_stop || self.is_stopping
+    }
+
+    /// Whether it is leaving, and a load balancer has been sending users to it.
+    pub fn leaves_balancer(&self) -> bool {
+        self.is_leaving() && self.balancer.is_some()
     }
 
     /// The edge stops.
@@ -47,6 +98,7 @@ impl AdmissionPolicy {
             _ if self.is_stopping => AdmissionState::Stopping,
             None => AdmissionState::Open,
             Some(_) if self.is_expired => AdmissionState::DrainExpired,
+            Some(_) if self.open_until.is_some() => AdmissionState::Open,
             Some(_) => AdmissionState::Draining,
         }
     }
@@ -54,11 +106,13 @@ impl AdmissionPolicy {
     /// When to call [`AdmissionPolicy::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Time> {
         self.deadline
+            .map(|deadline| self.open_until.unwrap_or(deadline))
             .filter(|_| !self.is_expired && !self.is_stopping)
     }
 
     /// Checks the deadline.
     pub fn handle_timeout(&mut self, now: Time) {
+        self.open_until.take_if(|until| *until <= now);
         self.is_expired = self.deadline.is_some_and(|deadline| deadline <= now);
     }
 }
@@ -114,6 +168,43 @@ mod tests {
         // The operator gives more time: those still connected may stay.
         policy.set_drain(at(12), left(10));
         assert_eq!(policy.state(), AdmissionState::Draining);
+    }
+
+    const DELAY: Duration = Duration::from_secs(15);
+
+    fn balanced() -> AdmissionPolicy {
+        let mut policy = AdmissionPolicy::default();
+        assert!(policy.check_health(at(0), DELAY));
+        policy
+    }
+
+    #[test]
+    fn a_drain_fails_the_health_check_before_it_refuses_users() {
+        for (time_left, closes) in [(600, 16), (10, 6)] {
+            let mut policy = balanced();
+            policy.set_drain(at(1), left(time_left));
+            assert!(!policy.check_health(at(1), DELAY));
+            policy.set_drain(at(3), left(time_left - 2));
+            assert_eq!(policy.state(), AdmissionState::Open);
+            assert_eq!(policy.poll_timeout(), Some(at(closes)));
+            policy.handle_timeout(at(closes));
+            assert_eq!(policy.state(), AdmissionState::Draining);
+            assert_eq!(policy.poll_timeout(), Some(at(1 + time_left)));
+            policy.set_drain(at(20), None);
+            assert!(policy.check_health(at(20), DELAY));
+        }
+    }
+
+    #[test]
+    fn a_stop_waits_only_for_a_balancer_that_may_still_send_users() {
+        assert_eq!(AdmissionPolicy::default().announce_stop(at(1)), None);
+        assert_eq!(balanced().announce_stop(at(300)), Some(at(315)));
+        assert_eq!(balanced().announce_stop(at(301)), None);
+        let mut drained = balanced();
+        drained.set_drain(at(1), left(600));
+        assert_eq!(drained.announce_stop(at(10)), Some(at(16)));
+        drained.skip_delay();
+        assert_eq!(drained.state(), AdmissionState::Draining);
     }
 
     #[test]

@@ -33,6 +33,11 @@ impl Proxies {
         Ok(Proxies { trusted, header })
     }
 
+    /// Whether this is the address of a trusted proxy.
+    pub fn trusts(&self, address: IpAddr) -> bool {
+        self.trusted.iter().any(|it| it.contains(&address))
+    }
+
     /// The last address that is no trusted proxy, given the values of the header. An entry without an address ends the
     /// search at the proxy that wrote it.
     pub fn client<'a>(
@@ -43,7 +48,7 @@ impl Proxies {
         // From the end, and without regard to quotes: a quote that the client leaves open must not hide later entries.
         let mut entries = values.rev().flat_map(|it| it.rsplit(|byte| *byte == b','));
         let mut client = peer;
-        while self.trusted.iter().any(|it| it.contains(&client))
+        while self.trusts(client)
             && let Some(address) = entries.next().and_then(|it| self.header.address(it))
         {
             client = address.to_canonical();
@@ -57,8 +62,7 @@ impl Proxies {
     where
         I: DoubleEndedIterator<Item = &'a [u8]>,
     {
-        let is_trusted = |address: &IpAddr| self.trusted.iter().any(|it| it.contains(address));
-        if !is_trusted(&peer) {
+        if !self.trusts(peer) {
             let mut named =
                 values(ProxyHeader::XForwardedFor).chain(values(ProxyHeader::Forwarded));
             return named.next().is_none().then_some(peer);
@@ -66,7 +70,7 @@ impl Proxies {
         let mut entries = values(self.header).flat_map(|it| it.split(|byte| *byte == b','));
         let first = self.header.address(entries.next()?)?.to_canonical();
         let client = self.client(peer, values(self.header));
-        (client == first && !is_trusted(&client)).then_some(client)
+        (client == first && !self.trusts(client)).then_some(client)
     }
 }
 

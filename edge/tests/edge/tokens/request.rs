@@ -170,6 +170,8 @@ fn session(id: u32, stream: &str, publishes: bool) -> String {
 
 async fn describe(route: &Route, response: Response<Incoming>) -> String {
     let mut status = response.status().as_u16();
+    let has_challenge = response.headers().contains_key("www-authenticate");
+    assert_eq!(has_challenge, status == 401, "{response:?}");
     // The body of a success may be endless.
     if status < 400 && route.method != "PUT" {
         return status.to_string();
