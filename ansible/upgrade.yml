@@ -3,6 +3,8 @@
 
 - name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml
+  vars:
+    longspan_upgrades: true
 
 - name: Find broken nodes
   hosts: controller:relay:edge:monitoring

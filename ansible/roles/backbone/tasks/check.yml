@@ -18,6 +18,7 @@
   ansible.builtin.shell: |
     . /etc/os-release && echo "$ID $VERSION_ID"
     hostname -I
+    echo "architecture $(dpkg --print-architecture)"
     dpkg-query -W -f '${db:Status-Status} ${Package} ${Provides}\n'
     for role in controller relay edge; do test ! -e /var/lib/longspan/$role/config.toml || echo has $role; done
   become: true

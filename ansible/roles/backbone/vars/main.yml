@@ -27,6 +27,12 @@ longspan_machine: "{{ longspan_machines[inventory_hostname] }}"
 # After `check`: the packages on this machine. To ask apt takes much longer.
 longspan_installed: "{{ longspan_found.stdout | default('') | regex_findall('(?m)^installed (\\S+)') }}"
 
+# After `check`: longspan_package, or the file beside it for this machine's architecture.
+longspan_architecture: "{{ longspan_found.stdout | default('') | regex_findall('(?m)^architecture ([a-z0-9]+)') | join }}"
+longspan_host_package: >-
+  {{ longspan_package | regex_replace('_(amd64|arm64)[.]deb$', '_' ~ longspan_architecture ~ '.deb')
+     if longspan_architecture else longspan_package }}
+
 # After `check`: what it found on all hosts, and whether each controller's host was inspected and has no controller.
 longspan_findings: >-
   {{ longspan_machines | map('extract', hostvars, 'longspan_found') | select('defined')
