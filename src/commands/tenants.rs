@@ -28,7 +28,7 @@ pub enum Verb {
     /// Settings that you omit keep their values. A quota refuses new sessions, and ends none.
     Set {
         /// Remove these quotas
-        #[arg(long, value_name = "QUOTAS", value_delimiter = ',', value_parser = ["rooms", "publishers", "viewers", "mbps", "transcodes", "slides_mb"])]
+        #[arg(long, value_name = "QUOTAS", value_delimiter = ',', value_parser = ["rooms", "publishers", "viewers", "mbps", "transcodes", "slides_mb", "exports"])]
         unlimited: Option<Vec<String>>,
         /// Remove the default room policy
         #[arg(long)]
@@ -88,6 +88,9 @@ pub struct Settings {
     /// Maximum size of all slides, in MB
     #[arg(long, value_name = "N", help_heading = "Quotas")]
     slides_mb: Option<u32>,
+    /// Maximum number of exports that run at once; further ones wait, and 0 refuses them
+    #[arg(long, value_name = "N", help_heading = "Quotas")]
+    exports: Option<u32>,
     #[command(flatten)]
     policy: PolicyOptions,
 }
@@ -100,8 +103,9 @@ impl Settings {
             self.viewers,
             self.transcodes,
             self.slides_mb,
+            self.exports,
         ];
-        let has_quotas = counts != [None; 5] || self.mbps.is_some();
+        let has_quotas = counts != [None; 6] || self.mbps.is_some();
         TenantRequest {
             tenant: Some(self.tenant),
             quotas: has_quotas.then_some(QuotaChange {
@@ -111,6 +115,7 @@ impl Settings {
                 mbps: self.mbps,
                 transcodes: self.transcodes,
                 slides_mb: self.slides_mb,
+                exports: self.exports,
             }),
             policy: self.policy.settings(),
             start_empty: self.start_empty,
@@ -222,6 +227,7 @@ fn show(tenant: Tenant) -> String {
             quotas.transcodes,
         ),
         count("slides_mb", None, quotas.slides_mb),
+        count("exports", usage.map(|it| it.exports), quotas.exports),
     ];
     let quotas = table! { (name, used, limit) in rows;
         "QUOTA" => name,

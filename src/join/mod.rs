@@ -97,6 +97,11 @@ pub fn run(join: &Join, context: &Context) -> Outcome {
         ));
     }
     UserTls::open(join, role)?;
+    if role == Role::Edge
+        && let Some(warning) = role::lacks_sandbox()
+    {
+        eprintln!("longspan: warning: {warning}");
+    }
     let folder = Folder::open(context.given_data_dir(), role)?;
     let is_expired = role != Role::Controller
         && join.csr.is_none()

@@ -40,7 +40,7 @@ use crate::{
 
 pub use certificate::invalid as invalid_certificate;
 use certificate::{Reread, Watched};
-pub use check::{check, check_values, has_device};
+pub use check::{check, check_values, has_device, lacks_sandbox};
 
 /// How long the process waits for calls to file systems before it exits. Those to a network file system may never return.
 const FILE_CALLS: Duration = Duration::from_secs(10);

@@ -124,7 +124,10 @@ fn crates_point_only_where_the_architecture_says() {
                 "media",
             ],
         ),
-        ("jobs", vec!["proto", "sandbox", "media", "transcode"]),
+        (
+            "jobs",
+            vec!["proto", "sandbox", "telemetry", "media", "transcode"],
+        ),
         ("tracker", vec!["proto"]),
         (
             "rtmp",

@@ -54,6 +54,9 @@ pub struct Quotas {
     /// The size of all slides, in MB. Omitted if it is unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slides_mb: Option<u32>,
+    /// Exports that run at once. Further ones wait; 0 refuses them. Omitted if it is unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exports: Option<u32>,
 }
 
 /// What a tenant uses, in the units of its quotas.
@@ -70,6 +73,9 @@ pub struct TenantUsage {
     /// Video renditions that are being transcoded.
     #[serde(default)]
     pub transcodes: u32,
+    /// Exports that are running.
+    #[serde(default)]
+    pub exports: u32,
 }
 
 /// The path of a tenant.
@@ -88,7 +94,7 @@ pub struct TenantRequest {
     pub tenant: Option<String>,
     /// The quotas to set.
     pub quotas: Option<QuotaChange>,
-    /// The quotas to remove: `rooms`, `publishers`, `viewers`, `mbps`, `transcodes` or `slides_mb`.
+    /// The quotas to remove: `rooms`, `publishers`, `viewers`, `mbps`, `transcodes`, `slides_mb` or `exports`.
     pub unlimited: Option<Vec<String>>,
     /// Changes of the default policy of its rooms.
     pub policy: Option<PolicySettings>,
@@ -134,6 +140,9 @@ pub struct QuotaChange {
     /// The size of all slides, in MB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slides_mb: Option<u32>,
+    /// Exports that run at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exports: Option<u32>,
 }
 
 /// Message retention and routing. Omitted settings keep their values.

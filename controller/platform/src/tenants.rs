@@ -115,6 +115,12 @@ impl Tenants {
         Ok(view(tenant, &or_default(tenant, stored)?))
     }
 
+    /// A tenant's quotas, from memory.
+    pub(crate) fn quotas(&self, tenant: &Tenant) -> Result<Quotas, Error> {
+        let tenants = self.tenants.view()?;
+        Ok(tenants.get(tenant).map(|it| it.quotas).unwrap_or_default())
+    }
+
     /// Has a transaction commit only if the tenant exists.
     pub(crate) fn require(&self, tx: &mut Transaction, tenant: &Tenant) -> Result<(), Error> {
         or_default(tenant, self.tenants.get(tx, tenant)?).map(drop)

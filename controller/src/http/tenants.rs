@@ -16,13 +16,14 @@ use super::{
 };
 use longspan_core::state::{DefaultPolicyRequest, query};
 
-const QUOTAS: [&str; 6] = [
+const QUOTAS: [&str; 7] = [
     "rooms",
     "publishers",
     "viewers",
     "mbps",
     "transcodes",
     "slides_mb",
+    "exports",
 ];
 const MAX_MBPS: f64 = 1e9;
 
@@ -43,6 +44,7 @@ pub async fn get_tenant(app: Call, path: Path<TenantPath>) -> Reply<Tenant> {
     let mut tenant = services.tenants.get(&name).await?;
     let mut usage = services.participants.tenant_usage(&name).await?;
     usage.transcodes = services.transcodes.count(&name);
+    usage.exports = services.recordings.running_exports(&name).await?;
     tenant.usage = Some(usage);
     Ok(Json(tenant))
 }
@@ -93,6 +95,9 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
         app.inspect(|state| query::check_slides(state, "a quota of slides"))
             .await??;
     }
+    if new.exports.is_some() {
+        app.inspect(query::check_export_quota).await??;
+    }
     let is_kept = |quota: &str| !unlimited.iter().any(|it| it == quota);
     let set_quotas = |quotas: &mut Quotas| {
         quotas.rooms = new.rooms.or(quotas.rooms.filter(|_| is_kept("rooms")));
@@ -109,6 +114,9 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
         quotas.slides_mb = new
             .slides_mb
             .or(quotas.slides_mb.filter(|_| is_kept("slides_mb")));
+        quotas.exports = new
+            .exports
+            .or(quotas.exports.filter(|_| is_kept("exports")));
     };
     let mut policy = None;
     if body.policy.is_some() || body.reset_policy {

@@ -4,6 +4,7 @@ use std::{env, io, path::PathBuf, process::Stdio, time::Duration};
 
 use longspan_media::{GroupStart, Profile, Sample, VideoCodec, black_frame};
 use longspan_sandbox::Devices;
+use longspan_telemetry::{ChildCpu, ChildWork};
 use longspan_transcode::video::{Encoder, Pipe, Settings};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -34,6 +35,7 @@ pub struct Process {
     /// Converts samples to its input, and its output to samples.
     pub pipe: Pipe,
     child: Child,
+    cpu: ChildCpu,
     /// `None` once it is closed.
     stdin: Option<ChildStdin>,
     stdout: ChildStdout,
@@ -65,6 +67,7 @@ impl Ffmpeg {
             stdin: child.stdin.take(),
             stdout: child.stdout.take().expect("it is piped"),
             stderr: child.stderr.take(),
+            cpu: ChildCpu::new(child.id().unwrap_or_default(), ChildWork::Live),
             child,
             is_closing: false,
             buffer: vec![0; 64 << 10],
@@ -124,6 +127,7 @@ impl Process {
         let mut errors = [0; KEPT_ERRORS];
         loop {
             if let Some(sample) = self.pipe.poll().map_err(|why| why.to_string())? {
+                self.cpu.sample();
                 return Ok(Some(sample));
             }
             let input = self.pipe.input();

@@ -11,7 +11,7 @@ use landlock::{
     path_beneath_rules,
 };
 
-use crate::Devices;
+use crate::{Devices, kernel};
 
 /// An older kernel enforces the part that it knows. The filter of system calls covers the rest.
 const NEWEST: ABI = ABI::V5;
@@ -74,11 +74,7 @@ pub(crate) fn restrict(
         ))?
         .restrict_self()?;
     match status.ruleset {
-        RulesetStatus::NotEnforced => Err(
-            "Landlock is not available: it needs Linux 5.13, and its system calls must \
-            be allowed"
-                .into(),
-        ),
+        RulesetStatus::NotEnforced => Err(kernel::explain(status.landlock).into()),
         _ => Ok(()),
     }
 }

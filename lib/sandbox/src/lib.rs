@@ -5,6 +5,7 @@
 //! replaces it with the program, so no code has to run between `fork` and `exec`.
 
 mod files;
+mod kernel;
 mod system_calls;
 
 use std::{
@@ -12,6 +13,7 @@ use std::{
     env,
     error::Error,
     ffi::OsString,
+    fs,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, exit},
@@ -22,6 +24,8 @@ use rustix::{
     thread::{CapabilitySet, CapabilitySets, clear_ambient_capability_set, set_capabilities},
 };
 
+pub use self::kernel::lacks_landlock;
+
 /// `argv[0]` of the launcher.
 const LAUNCHER: &str = "longspan-sandbox";
 /// Its first argument for a [`batch_command`].
@@ -30,6 +34,11 @@ const BATCH: &str = "Batch";
 const CANNOT_RUN: i32 = 126;
 /// A decoder of 4K video needs about 400 MB, and ffmpeg's libraries take 300 MB of address space.
 const MEMORY_BYTES: u64 = 2 << 30;
+/// The address space of each thread. ffmpeg 7 has 100 threads for 40 inputs.
+const STACK_BYTES: u64 = 2 << 20;
+/// Otherwise these libraries reserve address space for each core: glibc eight arenas of 64 MB, and OpenBLAS, which
+/// Debian's ffmpeg loads if it is installed, a thread with its buffer.
+const ENVIRONMENT: [(&str, &str); 2] = [("MALLOC_ARENA_MAX", "2"), ("OMP_NUM_THREADS", "1")];
 const OPEN_FILES: u64 = 64;
 /// The program gets about half the CPU time of a thread of its parent.
 const NICENESS: i32 = 3;
@@ -45,7 +54,7 @@ pub enum Devices {
     Gpus,
 }
 
-/// A command that runs `program` in the sandbox, with an empty environment. The process is killed when the thread that
+/// A command that runs `program` in the sandbox, without this environment. The process is killed when the thread that
 /// has spawned it ends.
 pub fn command(program: &Path, devices: Devices) -> Command {
     // Also after an upgrade has replaced the file.
@@ -60,6 +69,8 @@ pub fn command(program: &Path, devices: Devices) -> Command {
 pub fn batch_command(program: &Path, folder: &Path, output: &str, max_bytes: u64) -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0(LAUNCHER).env_clear().current_dir(folder);
+    // It may be paused, and an orphaned group with such a process gets SIGHUP.
+    command.process_group(0);
     command
         .args([BATCH, output, &max_bytes.to_string()])
         .arg(program);
@@ -93,7 +104,7 @@ fn launch(mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible, B
     };
     let program = PathBuf::from(arguments.next().ok_or("no program")?);
     let mut command = Command::new(&program);
-    command.args(arguments);
+    command.args(arguments).envs(ENVIRONMENT);
     restrict(&program, devices, output)
         .map_err(|why| format!("cannot set up the sandbox: {why}"))?;
     Err(format!("cannot run {}: {}", program.display(), command.exec()).into())
@@ -107,6 +118,8 @@ fn restrict(
 ) -> Result<(), Box<dyn Error>> {
     let filter = system_calls::filter(devices)?;
     let (output, max_bytes) = output.unzip();
+    // When memory runs out, the kernel ends the program and not its parent.
+    let _ = fs::write("/proc/self/oom_score_adj", "1000");
     files::restrict(program, devices, output)?;
     set_parent_process_death_signal(Some(Signal::KILL))?;
     clear_ambient_capability_set()?;
@@ -127,6 +140,7 @@ fn restrict(
         (Resource::Core, 0),
         (Resource::Fsize, max_bytes.unwrap_or(0)),
         (Resource::Nofile, OPEN_FILES),
+        (Resource::Stack, STACK_BYTES),
         (memory, MEMORY_BYTES),
     ] {
         let (current, maximum) = (Some(limit), Some(limit));

@@ -33,6 +33,7 @@ const ALLOWED: &[c_long] = &[
 const OF_ARCHITECTURE: &[c_long] = &[
     SYS_access, SYS_arch_prctl, SYS_dup2, SYS_getpgrp, SYS_lstat, SYS_open, SYS_poll, SYS_readlink, SYS_stat, SYS_time,
 ];
+/// arm64 has only their successors, such as `openat` and `ppoll`.
 #[cfg(not(target_arch = "x86_64"))]
 const OF_ARCHITECTURE: &[c_long] = &[];
 
@@ -51,6 +52,8 @@ pub(crate) fn filter(devices: Devices) -> Result<BpfProgram, BackendError> {
         (SYS_clone, 0, thread, &[CLONE_THREAD][..]),
         (SYS_tgkill, 0, SeccompCmpOp::Eq, &[process::id() as c_int]),
         (SYS_prlimit64, 0, SeccompCmpOp::Eq, &[0]),
+        // `getpgrp` on arm64.
+        (SYS_getpgid, 0, SeccompCmpOp::Eq, &[0]),
         (SYS_fcntl, 1, SeccompCmpOp::Eq, &commands),
         (SYS_prctl, 0, SeccompCmpOp::Eq, &options),
     ] {

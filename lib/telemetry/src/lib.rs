@@ -7,9 +7,10 @@
 //! * [`erase_row`], [`Sink::erase`]: erase a tenant, a room or a participant in them.
 //! * [`usage`]: their sums, until the controller has counted them.
 //! * [`otlp`]: encodes them for a collector; [`Stalls`]: measures interruptions for them.
-//! * [`cpu_seconds`], [`cores`], [`memory_bytes`]: what the process uses and may use.
+//! * [`cpu_seconds`], [`ChildCpu`], [`cores`], [`memory_bytes`]: what the process uses and may use.
 
 pub mod block;
+mod children;
 mod erasure;
 mod files;
 mod link;
@@ -25,9 +26,10 @@ pub mod usage;
 
 use std::time::Duration;
 
+pub use children::{ChildCpu, ChildWork};
 pub use erasure::erase_row;
 pub use files::Config;
-pub use machine::{cores, cpu_seconds, memory_bytes};
+pub use machine::{cores, cpu_quota, cpu_seconds, memory_bytes};
 pub use query::{Filter, read_page};
 pub use row::{
     Body, Failover, Feed, Kind, Link, Lost, Node, Player, Room, Row, Session, Stored, Traffic,

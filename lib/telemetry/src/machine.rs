@@ -25,10 +25,15 @@ pub fn cores() -> f64 {
         .sum();
     let whole = available_parallelism().map_or(1, NonZero::get) as f64;
     // The mask may name cores that are offline.
-    match quota(&own_cgroups("cpu")) {
+    match cpu_quota() {
         Some(quota) if quota < whole + 1.0 => quota.min(f64::from(allowed).max(whole)),
         _ => whole,
     }
+}
+
+/// Its cgroup's quota, in cores. Once that is used up, the kernel stops all of the cgroup's processes, whatever their priority.
+pub fn cpu_quota() -> Option<f64> {
+    quota(&own_cgroups("cpu"))
 }
 
 /// The memory that this process may use, by the machine's and its cgroup's limit; none where there is no `/proc`.

@@ -30,7 +30,15 @@
 - name: Validate the settings
   when: longspan_written is changed and longspan_starts and not ansible_check_mode
   ansible.builtin.command:
-    argv: "{{ ['longspan', 'config', 'validate', longspan_config] + ['--set'] | product(sets) | flatten }}"
+    argv: "{{ ['longspan', '-o', 'json', 'config', 'validate', longspan_config] + ['--set'] | product(sets) | flatten }}"
   vars:
     sets: "{{ longspan_node_settings.items() | map('join', '=') }}"
   changed_when: false
+  register: longspan_validated
+
+- name: Show the warnings about the settings
+  when: longspan_validated is not skipped and found | length > 0
+  ansible.builtin.debug:
+    msg: "{{ found }}"
+  vars:
+    found: "{{ (longspan_validated.stdout | from_json).warnings | default([]) }}"

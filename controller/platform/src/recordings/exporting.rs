@@ -13,7 +13,7 @@ use longspan_proto::{
     features::{LIVEKIT_APPS, SLIDES},
     ids::{NodeId, Tenant},
 };
-use longspan_store::Author;
+use longspan_store::{Author, Table};
 
 use super::{
     Recordings,
@@ -28,7 +28,7 @@ use crate::{
 };
 
 // limit: exports that wait or run | tenant | A further one is refused
-pub(super) const MAX_PENDING: usize = 1_000;
+const MAX_PENDING: usize = 1_000;
 /// An export fails when this many edges have not completed it.
 const ATTEMPTS: u32 = 5;
 
@@ -44,10 +44,11 @@ fn obstacle<'a>(edge: &'a Edge, need: Need) -> Option<&'a str> {
 }
 
 /// The edges on which exports start now, by recording. The tenant with the fewest running ones is first, then that with the
-/// shortest queue.
+/// shortest queue. `quota`: how many a tenant may run at once.
 pub(super) fn next_exports(
     working: &[(Arc<Recording>, Option<RoomActivity>)],
     edges: &Edges,
+    quota: impl Fn(&Tenant) -> Option<u32>,
 ) -> BTreeMap<String, NodeId> {
     let (mut busy, mut counts, mut waiting) = (
         BTreeSet::new(),
@@ -84,6 +85,10 @@ pub(super) fn next_exports(
         if free.is_empty() {
             break;
         }
+        let (running, _) = counts.entry(&recording.tenant).or_default();
+        if quota(&recording.tenant).is_some_and(|quota| *running >= quota as usize) {
+            continue;
+        }
         let room = recording.working_room(room);
         let need = recording.need(&room, false);
         let able = free
@@ -94,6 +99,7 @@ pub(super) fn next_exports(
                 recording.progress.egress.is_none() || LIVEKIT_APPS.is_in(edge.info.features)
             });
         if let Some(chosen) = choose(able, need, &[]) {
+            *running += 1;
             free.retain(|edge| edge.info.id != chosen.info.id);
             starts.insert(recording.id.clone(), chosen.info.id.clone());
         }
@@ -235,7 +241,38 @@ impl Recording {
     }
 }
 
+fn pending_exports<'a>(
+    all: &'a Table<Recording>,
+    tenant: &'a Tenant,
+) -> impl Iterator<Item = &'a Export> {
+    let own = all
+        .find(WORKING)
+        .filter(move |(_, it)| it.tenant == *tenant);
+    own.filter_map(|(_, it)| it.pending_export())
+}
+
+/// Why a tenant with this quota may not request another export.
+pub(super) fn refusal(
+    all: &Table<Recording>,
+    tenant: &Tenant,
+    quota: Option<u32>,
+) -> Option<String> {
+    if quota == Some(0) {
+        return Some("the tenant's quota (exports) is 0".into());
+    }
+    (pending_exports(all, tenant).count() >= MAX_PENDING).then(|| {
+        format!("the limit of {MAX_PENDING} waiting exports per tenant is reached; retry later")
+    })
+}
+
 impl Recordings {
+    /// How many of a tenant's exports are running.
+    pub async fn running_exports(&self, tenant: &Tenant) -> Result<u32, Error> {
+        let all = self.all.read().await?;
+        let running = pending_exports(&all, tenant).filter(|it| it.worker.is_some());
+        Ok(running.count() as u32)
+    }
+
     /// Has a recording exported once it is ready. An export that is under way, or that has all of it, stays.
     pub async fn export(
         &self,
@@ -261,16 +298,14 @@ impl Recordings {
         if let Some(why) = self.board.edges(|edges| found.lacks_exporter(&room, edges)) {
             return Err(Error::Unavailable(why));
         }
-        let pending = (self.all.read().await?.find(WORKING))
-            .filter(|(_, other)| other.tenant == found.tenant && other.pending_export().is_some())
-            .count();
+        let quota = self.tenants.quotas(&found.tenant)?.exports;
+        if let Some(why) = refusal(&*self.all.read().await?, &found.tenant, quota) {
+            return Err(Error::Refused(why));
+        }
         let request = |recording: &mut Recording| match recording.state() {
             state @ (RecordingState::Failed | RecordingState::Deleting) => Err(Error::Refused(
                 format!("recording {id} cannot be exported: its state is {state}"),
             )),
-            _ if pending >= MAX_PENDING => Err(Error::Refused(format!(
-                "the limit of {MAX_PENDING} waiting exports per tenant is reached; retry later"
-            ))),
             _ => {
                 if is_due(recording) {
                     recording.progress.export = Some(Export {

@@ -136,9 +136,11 @@ impl Feature for Recordings {
     }
 
     fn plan(&self, working: &[(Arc<Recording>, Option<RoomActivity>)]) {
+        // While a quota cannot be read, nothing starts.
+        let quota = |tenant: &_| self.tenants.quotas(tenant).map_or(Some(0), |it| it.exports);
         let next = self
             .board
-            .edges(|edges| exporting::next_exports(working, edges));
+            .edges(|edges| exporting::next_exports(working, edges, quota));
         *self.next_exports.lock() = next;
     }
 

@@ -17,7 +17,8 @@ pub const MOVING: &str = "moving.ass";
 pub const SCENES: &str = "scenes.txt";
 pub const OUTPUT: &str = "lesson.mp4";
 
-const COMMON: &str = "-hide_banner -nostdin -nostats -loglevel error -y";
+/// Without `-cpucount`, decoders and filters start a thread for each core, which takes address space.
+const COMMON: &str = "-hide_banner -nostdin -nostats -loglevel error -cpucount 2 -y";
 /// As on the classroom page.
 const BACKGROUND: &str = "0x05090f";
 const TILE: &str = "0x1c2a3b";

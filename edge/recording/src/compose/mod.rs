@@ -23,6 +23,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
+use longspan_jobs::batch;
 use longspan_media::{
     captions::{spoken_cues, webvtt},
     fmp4,
@@ -68,7 +69,7 @@ pub type Read<'a> = dyn Fn(String) -> BoxFuture<'a, Result<Option<Bytes>, String
 pub struct Options {
     /// The program.
     pub ffmpeg: PathBuf,
-    /// Whether it runs in the sandbox.
+    /// Whether it runs in the sandbox, and yields to live work.
     pub is_sandboxed: bool,
     /// Instead of x264.
     pub uses_openh264: bool,
@@ -413,12 +414,21 @@ impl Work<'_, '_> {
         let run = async {
             let mut child = command.spawn()?;
             let mut stderr = child.stderr.take().expect("it is piped");
-            let mut chunk = [0; KEPT as usize];
-            while let length @ 1.. = stderr.read(&mut chunk).await? {
-                errors.extend(&chunk[..length]);
-                errors.drain(..errors.len().saturating_sub(KEPT as usize));
-            }
-            child.wait().await
+            let read = async {
+                let mut chunk = [0; KEPT as usize];
+                while let length @ 1.. = stderr.read(&mut chunk).await? {
+                    errors.extend(&chunk[..length]);
+                    errors.drain(..errors.len().saturating_sub(KEPT as usize));
+                }
+                io::Result::Ok(())
+            };
+            let exit = async {
+                match self.options.is_sandboxed {
+                    true => batch::wait(&mut child).await,
+                    false => child.wait().await,
+                }
+            };
+            tokio::try_join!(read, exit).map(|((), status)| status)
         };
         let why = match timeout(patience, run).await {
             Ok(Ok(status)) if status.success() => {

@@ -11,7 +11,7 @@ use std::{
 use longspan_proto::wire::Role;
 use longspan_relay::{forward::Headroom, node::Handle};
 use longspan_task::ExitOnPanic;
-use longspan_telemetry::{cores, cpu_seconds};
+use longspan_telemetry::{ChildWork, cores, cpu_quota, cpu_seconds};
 use metrics::{describe_gauge, gauge};
 use tokio::{runtime, task::yield_now};
 use tokio_util::sync::CancellationToken;
@@ -46,7 +46,11 @@ impl Monitor {
     ) {
         describe_gauge!(
             "longspan_cpu_ratio",
-            "CPU use of a relay or edge in the last second, as a ratio of what its affinity and its cgroup's quota allow"
+            "CPU use of a relay or edge and its ffmpeg processes in the last second, as a ratio of what its affinity and its cgroup's quota allow"
+        );
+        describe_gauge!(
+            "longspan_export_cpu_ratio",
+            "The part of longspan_cpu_ratio that an export uses, and yields to classes"
         );
         describe_gauge!(
             "longspan_overloaded",
@@ -61,7 +65,14 @@ impl Monitor {
     }
 
     fn run(mut self, shutdown: &CancellationToken, node: &Handle, apply: impl Fn(Headroom)) {
-        let mut before = (Instant::now(), cpu_seconds());
+        let used = || {
+            [
+                cpu_seconds(),
+                ChildWork::Live.cpu_seconds(),
+                ChildWork::Batch.cpu_seconds(),
+            ]
+        };
+        let mut before = (Instant::now(), used());
         let mut was_overloaded = false;
         loop {
             let needs_delay = self.policy.as_ref().is_some_and(Policy::needs_delay);
@@ -76,8 +87,12 @@ impl Monitor {
                 return;
             }
             // A container's quota can change while it runs.
-            let (now, cores) = ((Instant::now(), cpu_seconds()), cores());
-            let cpu = (now.1 - before.1) / (now.0 - before.0).as_secs_f64() / cores;
+            let (now, cores) = ((Instant::now(), used()), cores());
+            let allowed = (now.0 - before.0).as_secs_f64() * cores;
+            let [own, transcodes, export] =
+                [0, 1, 2].map(|at| (now.1[at] - before.1[at]) / allowed);
+            // Under a quota, the lower priority of transcodes does not protect the node.
+            let cpu = own + cpu_quota().map_or(0.0, |_| transcodes);
             before = now;
             let policy = self.policy.as_mut();
             let headroom = policy.map_or(Headroom::Unlimited, |it| it.sample(Load { cpu, delay }));
@@ -85,7 +100,10 @@ impl Monitor {
             let is_overloaded = headroom != Headroom::Unlimited;
             node.set_overloaded(is_overloaded);
             node.set_cpu_percent((cpu * 100.0).round() as u32);
-            gauge!("longspan_cpu_ratio").set(cpu);
+            gauge!("longspan_cpu_ratio").set(own + transcodes + export);
+            if self.role == Role::Edge {
+                gauge!("longspan_export_cpu_ratio").set(export);
+            }
             gauge!("longspan_overloaded").set(u8::from(is_overloaded));
             tracing::debug!(cpu, ?delay, ?headroom, "CPU use");
             match (

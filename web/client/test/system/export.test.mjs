@@ -21,7 +21,7 @@ test("an export is confined, reports its failure, survives its edge, and is dele
   };
   await writeFile(secret, "a key\n");
   await behave(`for try in "read x < ${secret}" "read x < ../../usage" ": > new" ": > clip-0.mp4" ": < clip-0.mp4" ": > scene-0.mkv"; do
-    command eval "$try" 2>/dev/null && found="$found yes" || found="$found no"; done; echo "$found" >&2; exit 1`);
+    command eval "$try" 2>/dev/null && found="$found yes" || found="$found no"; done; echo "arenas $MALLOC_ARENA_MAX$found" >&2; exit 1`);
   Object.assign(process.env, { LONGSPAN_TRANSCODING_JOBS: "1", LONGSPAN_TRANSCODING_FFMPEG: program });
   const backbone = await Backbone.start(["hk", "sg"]);
   t.after(() => backbone.stop().then(() => rm(folder, { recursive: true })));
@@ -43,7 +43,7 @@ test("an export is confined, reports its failure, survives its edge, and is dele
   const reaches = (state) => within(`the export is ${state}`, () => [json("recording", "show", id)].find((recording) => recording.export.state === state));
 
   const failed = await reaches("failed");
-  assert.match(failed.export.problem, /ffmpeg has failed .* no no no no yes yes$/);
+  assert.match(failed.export.problem, /ffmpeg has failed .* arenas 2 no no no no yes yes$/);
   assert.equal(failed.is_complete, false);
   const link = backbone.longspan("recording", "link", id).trim();
   const { gaps } = await (await fetch(`${link}manifest.json`)).json();
@@ -51,9 +51,13 @@ test("an export is confined, reports its failure, survives its edge, and is dele
   assert.equal((await (await fetch(`${link}lesson.mp4`)).json()).error, "not_exported");
 
   await behave("exec /bin/sleep 600");
+  backbone.longspan("tenant", "set", "default", "--exports", "0");
+  assert.throws(() => backbone.longspan("recording", "export", id, "--at-edge"), /quota \(exports\) is 0/);
+  backbone.longspan("tenant", "set", "default", "--exports", "1");
   backbone.longspan("recording", "export", id, "--at-edge");
   const isExporting = async (edge) => (await readdir(join(backbone.data, "nodes", edge, "data", "exports"), { recursive: true }).catch(() => [])).some((file) => file.endsWith(".mkv"));
   const edge = await within("an edge exports", async () => (await isExporting("hk-edge-1") ? "hk-edge-1" : await isExporting("sg-edge-1") && "sg-edge-1"));
+  assert.equal(json("tenant", "show", "default").usage.exports, 1);
   backbone.longspan("lab", "node", "kill", edge);
   await behave(":");
   const { export: { bytes, problem } } = await reaches("ready");

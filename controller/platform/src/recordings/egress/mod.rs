@@ -17,8 +17,7 @@ use longspan_store::{Author, Table, archive::Query};
 
 use self::info::PREFIX;
 use super::{
-    Recordings,
-    exporting::MAX_PENDING,
+    Recordings, exporting,
     recording::{Egress, Export, Recording},
     stores,
 };
@@ -82,17 +81,13 @@ impl Recordings {
         room: &RoomActivity,
         egress: &Egress,
     ) -> Result<(), Error> {
-        let pending = all
-            .find(WORKING)
-            .filter(|(_, it)| it.tenant == recording.tenant && it.pending_export().is_some());
+        let quota = self.tenants.quotas(&recording.tenant)?.exports;
         let refusal = if recording.progress.egress.is_some() {
             Some("the room has an active Egress already".into())
         } else if !egress.url.is_empty() && !room.allows(&egress.country) {
             Some(outside_residency())
-        } else if pending.count() >= MAX_PENDING {
-            Some(format!(
-                "the limit of {MAX_PENDING} waiting exports per tenant is reached; retry later"
-            ))
+        } else if let Some(why) = exporting::refusal(all, &recording.tenant, quota) {
+            Some(why)
         } else {
             self.board
                 .edges(|edges| recording.lacks_exporter(room, edges))
