@@ -34,6 +34,8 @@ const BATCH: &str = "Batch";
 const CANNOT_RUN: i32 = 126;
 /// A decoder of 4K video needs about 400 MB, and ffmpeg's libraries take 300 MB of address space.
 const MEMORY_BYTES: u64 = 2 << 30;
+/// Twelve decoders of 1080p take 1.2 GB, and ffmpeg 7 may queue all frames of a scene, which are 1 GB more.
+const BATCH_MEMORY_BYTES: u64 = 4 << 30;
 /// The address space of each thread. ffmpeg 7 has 100 threads for 40 inputs.
 const STACK_BYTES: u64 = 2 << 20;
 /// Otherwise these libraries reserve address space for each core: glibc eight arenas of 64 MB, and OpenBLAS, which
@@ -136,12 +138,13 @@ fn restrict(
         // Drivers reserve far more address space than they use.
         Devices::Gpus => Resource::Data,
     };
+    let memory_bytes = max_bytes.map_or(MEMORY_BYTES, |_| BATCH_MEMORY_BYTES);
     for (resource, limit) in [
         (Resource::Core, 0),
         (Resource::Fsize, max_bytes.unwrap_or(0)),
         (Resource::Nofile, OPEN_FILES),
         (Resource::Stack, STACK_BYTES),
-        (memory, MEMORY_BYTES),
+        (memory, memory_bytes),
     ] {
         let (current, maximum) = (Some(limit), Some(limit));
         setrlimit(resource, Rlimit { current, maximum })?;
