@@ -64,7 +64,7 @@ build_releases() {
   for suite in "${suites[@]}"; do tests+=$(rust_tests "$suite"); done
   [[ $tests != *previous_release* ]] || step "build: previous release" dev/previous-release
   [[ $tests == *soak::releases::* ]] || return 0
-  for release in 0.6.0 0.5.0 0.3.0 0.2.0 0.1.0 0.1.0-early; do step "build: release $release" dev/previous-release $release; done
+  for release in 0.7.0 0.6.0 0.5.0 0.3.0 0.2.0 0.1.0 0.1.0-early; do step "build: release $release" dev/previous-release $release; done
 }
 
 # run_suite SUITE: runs all of it, and adds what has failed to failed_steps.

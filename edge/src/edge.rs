@@ -90,6 +90,7 @@ impl Edge {
             auth,
             webhook,
             steering,
+            balancer,
             recording,
             transcoding,
             limits,
@@ -97,7 +98,7 @@ impl Edge {
         let webhook = Webhook::new(webhook)?;
         let saved_keys = node.data_dir.as_ref().map(|dir| SavedKeys::new(dir, &auth));
         let auth = Auth::new(&auth)?;
-        let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref())?;
+        let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &balancer)?;
         let certificate = tls.map(|tls| tls.certificate);
         let host = certificate.as_ref().and_then(|own| own.host());
         let is_known = !node.http_url.is_empty() || host.is_some();
@@ -156,6 +157,7 @@ impl Edge {
             livekit,
             check_budget: Default::default(),
             probe_budget: Default::default(),
+            balancer,
             region,
             session_url: is_known.then(|| http_url.clone()),
             http_url,
@@ -235,13 +237,20 @@ impl Edge {
         if let Some(webrtc) = webrtc {
             tasks.spawn(essential("WebRTC socket", webrtc.clone().run()));
         }
+        let stopping = async {
+            shutdown.cancelled().await;
+            tokio::join!(
+                rooms.admission.announce_stop(),
+                streams.jobs.announce_stop()
+            );
+        };
         tokio::select! {
             () = messages.follow_admission() => {}
             () = rooms.report_load(&shared.http_url, limits.messages.members, || streams.load()) => {}
             () = shared.replays.run() => {}
             () = shared.report_budgets() => {}
             () = report_expiry(certificate) => {}
-            () = shutdown.cancelled() => {}
+            () = stopping => {}
         }
         rooms.admission.stop();
         tokio::join!(
@@ -260,8 +269,10 @@ impl Edge {
     }
 }
 
-async fn serve_rtmp(streams: Arc<Streams>, accepted: Accepted) {
-    let peer = accepted.peer;
+async fn serve_rtmp(streams: Arc<Streams>, mut accepted: Accepted) {
+    let Some(peer) = Box::pin(accepted.client(&streams)).await else {
+        return;
+    };
     // A still screen sends nothing, and encoders answer no RTMP ping meanwhile. Other clients reach one of these limits first.
     let limit = streams.limits.publisher_idle + streams.limits.stall;
     if let Err(error) = accepted.set_keepalive(limit) {

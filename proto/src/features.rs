@@ -209,6 +209,13 @@ pub const DECK_MOVES: Feature = Feature {
     concerns_relays: false,
 };
 
+/// Rooms have an expected size, and ephemeral edges hand over their jobs before they stop.
+pub const CAPACITY: Feature = Feature {
+    bit: 1 << 28,
+    name: "capacity",
+    concerns_relays: false,
+};
+
 /// The features of this release.
 pub const SUPPORTED: &[Feature] = &[
     ROOM_CONTROL,
@@ -239,6 +246,7 @@ pub const SUPPORTED: &[Feature] = &[
     LIVEKIT_APPS,
     CLASSROOM_STATE,
     DECK_MOVES,
+    CAPACITY,
 ];
 
 /// The bits that this release announces in a link's hello.
@@ -283,6 +291,7 @@ mod tests {
         ("0.6", 0x1ff_ffff, 0xf),
         ("0.7", 0x3ff_ffff, 0xf),
         ("0.8", 0xfff_ffff, 0xf),
+        ("0.9", 0x1fff_ffff, 0xf),
     ];
 
     #[test]

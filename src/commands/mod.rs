@@ -3,12 +3,14 @@
 mod access_tokens;
 mod api_tokens;
 mod audit;
+mod capacity;
 mod cdn;
 mod changes;
 mod classes;
 mod configs;
 mod cost;
 mod database;
+mod database_url;
 mod decks;
 mod drain;
 mod dry_run;
@@ -89,6 +91,7 @@ enum Verb {
     /// Run an edge
     Edge(role::Options),
     Status(status::Options),
+    Capacity(capacity::Options),
     Events(events::Events),
     Usage(usage::Options),
     /// Inspect and manage relays and edges
@@ -247,6 +250,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Controller(options) => role::run(Role::Controller, &options),
         Verb::Relay(options) => role::run(Role::Relay, &options),
         Verb::Edge(options) => role::run(Role::Edge, &options),
+        Verb::Capacity(options) => block_on(capacity::run(options, context)),
         Verb::Status(options) => block_on(status::run(options, context)),
         Verb::Events(options) => block_on(events::run(options, context)),
         Verb::Tariff(verb) => block_on(tariffs::run(verb, context)),

@@ -1,6 +1,9 @@
 //! `longspan room create` and `longspan room end`.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use clap::Args;
 use longspan_api::{CreateRoomRequest, EndRequest, Room};
@@ -15,7 +18,7 @@ use super::{
 /// Create a room with settings, or reopen one that has ended
 ///
 /// Rooms also open when somebody joins. For an open room, this replaces the metadata, the participant limit,
-/// the start time, the home, --end-when-empty, --p2p and --transcoding.
+/// the start time, the expected size, the home, --end-when-empty, --p2p and --transcoding.
 #[derive(Debug, Args)]
 pub struct Create {
     #[command(flatten)]
@@ -32,6 +35,12 @@ pub struct Create {
     /// Admit only room administrators before this time, such as 2027-03-01T08:00+08:00 (default zone: UTC) or 15m from now
     #[arg(long, value_name = "TIME", value_parser = start_time)]
     starts: Option<u64>,
+    /// Plan capacity for this many participants: in its home region, or in the named one; can be repeated [default: 30]
+    #[arg(long, value_name = "[REGION=]N", requires = "starts", value_parser = expected)]
+    expect: Vec<(String, u32)>,
+    /// Plan capacity for this time from the start [default: 1h]
+    #[arg(long, value_name = "TIME", requires = "starts", value_parser = output::duration)]
+    duration: Option<Duration>,
     /// Let viewers behind one public address share HLS segments; requires the mode broadcast
     #[arg(long)]
     p2p: bool,
@@ -62,8 +71,26 @@ pub struct End {
     audit: Audit,
 }
 
+/// The region is empty if none is named.
+fn expected(text: &str) -> Result<(String, u32), &'static str> {
+    let (region, count) = text.split_once('=').unwrap_or(("", text));
+    let count = count
+        .trim()
+        .parse()
+        .map_err(|_| "expected a whole number, such as 30 or sg=30")?;
+    Ok((region.trim().into(), count))
+}
+
 pub async fn create(options: Create, context: &Context) -> Outcome {
+    let mut by_region = BTreeMap::<_, u32>::new();
+    for (region, count) in options.expect {
+        let sum = by_region.entry(region).or_default();
+        *sum = sum.saturating_add(count);
+    }
     let body = CreateRoomRequest {
+        expected_participants: by_region.remove(""),
+        expected_by_region: (!by_region.is_empty()).then_some(by_region),
+        expected_duration_s: seconds(options.duration),
         room: options.name.to_string(),
         tenant: options.name.tenant,
         metadata: options.metadata,

@@ -180,6 +180,7 @@ fn show(room: Room) -> String {
         "State" => state(settings),
         "Home" => settings.home,
         "Starts" => settings.starts_ms.map(output::utc_time),
+        "Expected" => super::capacity::expected(&settings.expected),
         "Last ended" => settings.ended_ms.map(output::utc_time),
         "Closed until" => settings.closed_until_ms.map(output::utc_time),
         "Participant limit" => settings.max_participants,

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{
-    Controller, Controllers, Database, DatabaseState, Erasure, Group, GroupState, LimitUsage, Link,
-    LinkState, Node, NodeState, Outages, OverrideKind, RecordingState, Recordings, Role, Room,
-    SigningKey, Spending, Transport, Webhook,
+    Capacity, Controller, Controllers, Database, DatabaseState, Erasure, Group, GroupState,
+    LimitUsage, Link, LinkState, Node, NodeState, Outages, OverrideKind, RecordingState,
+    Recordings, Role, Room, SigningKey, Spending, Transport, Webhook,
 };
 use longspan_clock::unix_ms;
 use longspan_command::{
@@ -119,6 +119,7 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
                 // Older controllers have none, and only administrators may list them.
                 status.check_webhooks(api.read("/webhooks").await.unwrap_or_default());
                 status.check_limits(api.read("/limits").await.unwrap_or_default());
+                status.check_scaling(api.read("/capacity?ahead_s=0").await.unwrap_or_default());
                 if let Ok(database) = api.read("/database").await {
                     status.check_database(database);
                 }
@@ -284,6 +285,7 @@ impl Status {
         let severity = match node.state {
             NodeState::Up => None,
             _ if is_cut_off => Some(Severity::Warning),
+            NodeState::Down if node.ephemeral => Some(Severity::Info),
             // A node that was cordoned or drained is down for maintenance.
             NodeState::Down if node.set.is_none() => Some(Severity::Critical),
             NodeState::Down | NodeState::Other(_) => Some(Severity::Warning),
@@ -391,6 +393,18 @@ impl Status {
                 largest.unwrap_or_default()
             );
             self.report(severity, &object, message);
+        }
+    }
+
+    fn check_scaling(&mut self, capacity: Capacity) {
+        for region in capacity.regions {
+            for warning in region.warnings {
+                self.report(
+                    Severity::Warning,
+                    &format!("region {}", region.region),
+                    warning,
+                );
+            }
         }
     }
 

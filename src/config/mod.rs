@@ -408,6 +408,7 @@ pub struct Steering {
     pub mmdb: Option<PathBuf>,
     pub capacity_mbps: Option<f64>,
     pub check_url: Option<bool>,
+    pub capacity_participants: Option<f64>,
 }
 
 /// `[recording]`
@@ -435,6 +436,9 @@ pub struct Transcoding {
 pub struct Proxy {
     pub trusted: Vec<String>,
     pub header: Option<String>,
+    pub protocol: Vec<String>,
+    pub idle_timeout_s: Option<f64>,
+    pub drain_delay_s: Option<f64>,
 }
 
 /// `[webrtc]`

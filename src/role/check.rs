@@ -37,6 +37,7 @@ pub fn check_values(document: &Document) -> Outcome {
             edge::webhook(&config.auth)?;
             super::edge_limits::limits(&config)?;
             super::edge_steering::parse(&config)?;
+            super::edge_steering::balancer(&config.proxy)?;
             edge::recording(&config)?;
             super::edge_ice::ice_servers(&config.webrtc)?;
             node(config.relay, wire::Role::Edge)?;
@@ -75,7 +76,9 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
             warnings.extend(edge::lacks_url(&config));
             Auth::new(&edge::auth(&config.auth)?).map_err(Failure::failed)?;
             super::edge_steering::load(&config)?;
-            edge::transcoding(&config.transcoding)?;
+            if edge::transcoding(&config.transcoding)?.jobs > 0 {
+                warnings.extend(lacks_sandbox());
+            }
             PublicTls::open(&config)?;
             if let Some(file) = config.sample.and_then(|sample| sample.file) {
                 readable("sample.file", &file)?;
@@ -151,6 +154,15 @@ async fn check_node(config: &config::Relay, role: wire::Role) -> Outcome<Vec<Str
         advertises_only_ipv6(&format!("nets.{name}"), net.listen, &net.advertise)
     }));
     Ok(warnings)
+}
+
+/// A warning if this machine cannot run ffmpeg in its sandbox.
+pub fn lacks_sandbox() -> Option<String> {
+    let why = longspan_sandbox::lacks_landlock()?;
+    Some(format!(
+        "this edge cannot transcode or export, so a class that publishes VP8 is recorded without video unless \
+         another edge transcodes: {why}"
+    ))
 }
 
 /// A warning if a section listens on IPv4 and advertises only IPv6 addresses. Host names may have both.

@@ -1,14 +1,20 @@
-//! How an edge steers users, from `[steering]` and `[proxy]`.
+//! How an edge steers users and works with a load balancer, from `[steering]` and `[proxy]`.
 
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, time::Duration};
 
 use longspan_command::{Failure, Outcome};
-use longspan_edge::steering::{Config, Locator, Proxies};
+use longspan_edge::{
+    Balancer,
+    steering::{Config, Locator, Proxies},
+};
 
-use super::range::check_range;
+use super::range::{check_count, check_range};
 use crate::config;
 
 const CAPACITY_MBPS: RangeInclusive<f64> = 0.001..=10_000_000.0;
+const IDLE_S: RangeInclusive<f64> = 1.0..=86_400.0;
+/// systemd gives an edge 90 s to stop.
+const DRAIN_DELAY_S: RangeInclusive<f64> = 0.0..=60.0;
 
 /// Reads no file.
 pub fn parse(config: &config::Edge) -> Outcome<Config> {
@@ -23,6 +29,10 @@ pub fn parse(config: &config::Edge) -> Outcome<Config> {
         locator: Locator::new(&steering.rules).map_err(invalid("steering.rules"))?,
         proxies: Proxies::new(&proxy.trusted, header).map_err(invalid("proxy.trusted"))?,
         capacity_bps: steering.capacity_mbps.map(|mbps| (mbps * 1e6) as u64),
+        capacity_participants: steering
+            .capacity_participants
+            .map(|count| check_count("steering.capacity_participants", count, &(1.0..=1e6)))
+            .transpose()?,
         check_url: steering.check_url.unwrap_or(true),
     })
 }
@@ -41,4 +51,39 @@ pub fn load(config: &config::Edge) -> Outcome<Config> {
         })?;
     }
     Ok(steering)
+}
+
+pub fn balancer(proxy: &config::Proxy) -> Outcome<Balancer> {
+    let mut names = proxy.protocol.iter();
+    if let Some(name) = names.find(|it| !Balancer::LISTENERS.contains(&it.as_str())) {
+        return Err(Failure::usage(format!(
+            "proxy.protocol: {name:?} is not a listener; expected {}",
+            Balancer::LISTENERS.join(", ")
+        )));
+    }
+    if !proxy.protocol.is_empty() && proxy.trusted.is_empty() {
+        return Err(Failure::usage(
+            "proxy.protocol needs the load balancer's addresses in proxy.trusted",
+        ));
+    }
+    let seconds = |key, value: Option<f64>, range, default| match value {
+        Some(value) => check_range(key, value, &range).map(|()| Duration::from_secs_f64(value)),
+        None => Ok(default),
+    };
+    let default = Balancer::default();
+    Ok(Balancer {
+        proxy_protocol: proxy.protocol.clone(),
+        idle: seconds(
+            "proxy.idle_timeout_s",
+            proxy.idle_timeout_s,
+            IDLE_S,
+            default.idle,
+        )?,
+        drain_delay: seconds(
+            "proxy.drain_delay_s",
+            proxy.drain_delay_s,
+            DRAIN_DELAY_S,
+            default.drain_delay,
+        )?,
+    })
 }

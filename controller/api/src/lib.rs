@@ -11,6 +11,7 @@
 #[macro_use]
 mod string_enum;
 
+mod capacity;
 mod cdn;
 mod classes;
 mod credentials;
@@ -44,9 +45,9 @@ mod usage;
 mod webhooks;
 
 pub use self::{
-    cdn::*, classes::*, credentials::*, database::*, decks::*, diagnosis::*, discovery::*,
-    erasures::*, error::*, events::*, groups::*, limits::*, links::*, nodes::*, outages::*,
-    overrides::*, page::*, params::*, policies::*, recordings::*, residency::*, restreams::*,
-    room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*, usage::*,
-    webhooks::*,
+    capacity::*, cdn::*, classes::*, credentials::*, database::*, decks::*, diagnosis::*,
+    discovery::*, erasures::*, error::*, events::*, groups::*, limits::*, links::*, nodes::*,
+    outages::*, overrides::*, page::*, params::*, policies::*, recordings::*, residency::*,
+    restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*,
+    usage::*, webhooks::*,
 };

@@ -22,6 +22,9 @@ pub struct Node {
     /// Whether another node reports a link from it as up. If so, it forwards even without a session.
     #[serde(default)]
     pub links_up: bool,
+    /// Whether it joined with an ephemeral token.
+    #[serde(default)]
+    pub ephemeral: bool,
     /// Its state.
     pub state: NodeState,
     /// The cordon or drain in effect: its own, or its region's.
@@ -234,6 +237,8 @@ pub struct EdgeLoad {
     /// It sends many users to other regions, so it knows all edges even in a large backbone.
     #[serde(default)]
     pub steers_afar: bool,
+    /// The participants that it is planned to serve. Null for an edge before 0.9.0.
+    pub capacity: Option<u32>,
 }
 
 /// The validity of a certificate.

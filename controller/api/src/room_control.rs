@@ -25,6 +25,15 @@ pub struct CreateRoomRequest {
     /// Admit only room administrators before this time, Unix ms. At most 366 days ahead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_ms: Option<u64>,
+    /// The participants to plan capacity for: in its home region, or without one in all regions. Requires `starts_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_participants: Option<u32>,
+    /// Further participants, by region.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_by_region: Option<BTreeMap<String, u32>>,
+    /// How long they stay, in seconds, at most a day. Default: 3,600.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_duration_s: Option<f64>,
     /// Let viewers behind one public address share HLS segments. Requires the mode `broadcast`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub p2p: bool,
@@ -64,6 +73,9 @@ pub struct RoomSettings {
     pub end_when_empty_s: Option<f64>,
     /// Its start time, before which it admits only room administrators, Unix ms.
     pub starts_ms: Option<u64>,
+    /// Its expected size.
+    #[serde(flatten)]
+    pub expected: crate::Expected,
     /// Whether P2P delivery is in effect: the room has opted in, and its mode is `broadcast`.
     #[serde(default)]
     pub p2p: bool,

@@ -5,6 +5,7 @@
 //! * [`diagnosis`]: explains interrupted playback from the nodes' telemetry.
 
 pub mod admission;
+pub mod capacity;
 pub mod diagnosis;
 pub mod limits;
 pub mod parse;

@@ -242,6 +242,7 @@ fn edge_load(load: control::EdgeLoad) -> EdgeLoad {
         cpu_percent: load.cpu_percent,
         busy_percent: load.busy_percent,
         steers_afar: load.steers_afar,
+        capacity: Some(load.capacity).filter(|capacity| *capacity > 0),
         url_error: (!load.url_error.is_empty()).then(|| printable(&load.url_error, MAX_TEXT)),
     }
 }

@@ -10,6 +10,7 @@
 //! * [`erasures`]: erases tenants, rooms and participants at all nodes.
 //! * [`jobs`]: assigns work to edges; [`recordings`], [`restreams`]: such work.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
+//! * [`capacity`]: the edges that regions need.
 //! * [`telemetry`]: reads it from the nodes; [`residency`]: where a room's data has been.
 //! * [`feed`], [`history`]: the events of nodes and links. `loads`: sends edges each other's load.
 //! * [`backbone`]: the leader's state and nodes; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
@@ -19,6 +20,7 @@ pub mod actions;
 pub mod agents;
 pub mod api_tokens;
 pub mod backbone;
+pub mod capacity;
 pub mod cdns;
 pub mod classes;
 mod context;

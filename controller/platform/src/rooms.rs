@@ -42,6 +42,8 @@ pub struct Settings {
     pub end_when_empty: Option<Duration>,
     /// It admits only room administrators before this time, Unix ms.
     pub starts_ms: Option<u64>,
+    /// Its expected size.
+    pub expected: longspan_api::Expected,
     /// It opts in to P2P delivery.
     pub p2p: bool,
     /// Its home region; none: its tenant's.
@@ -183,6 +185,7 @@ impl Rooms {
             control.home.clone_from(&settings.home);
             control.transcoding.clone_from(&settings.transcoding);
             control.starts_ms = settings.starts_ms;
+            control.expected.clone_from(&settings.expected);
             if control.is_before_start(unix_ms()) {
                 control.started_ms = 0;
             }

@@ -6,6 +6,7 @@
 mod audit;
 mod auth;
 mod author;
+mod capacity;
 mod cdns;
 mod classes;
 mod csv;
@@ -366,6 +367,8 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
         ("activity", all![
             overrides::list_overrides => READ,
             limits::list_limits => READ,
+            capacity::get_capacity => READ,
+            capacity::get_redundancy => READ,
             audit::list_audit_records => READ,
             events::stream_events => READ,
         ]),

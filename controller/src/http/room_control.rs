@@ -36,7 +36,7 @@ const MAX_EMPTY: Duration = Duration::from_secs(3_000);
 /// Create a room
 ///
 /// Rooms also open by themselves when somebody joins. Creating one gives it settings, or reopens it after its end.
-/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s`, `starts_ms`, `home`, `p2p` and `transcoding`.
+/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s`, `starts_ms`, the expected size, `home`, `p2p` and `transcoding`.
 #[utoipa::path(post, path = "/rooms", request_body = CreateRoomRequest, responses((status = OK, body = Room)))]
 pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Reply<Room> {
     let room = app.room(&body.room, body.tenant.as_deref())?;
@@ -50,6 +50,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         .end_when_empty_s
         .map(|s| seconds("end_when_empty_s", s, SECOND, MAX_EMPTY));
     let settings = Settings {
+        expected: super::capacity::expected(&app, &body).await?,
         metadata: body.metadata,
         max_participants: limit.transpose()?,
         end_when_empty: empty.transpose()?,

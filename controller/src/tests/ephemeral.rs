@@ -47,7 +47,9 @@ impl Members {
 
     /// The edges that leave the list at this time, and the records that are left.
     async fn sweep(&self, now_ms: u64) -> (String, String) {
-        let removed = forget_gone(&self.0, LIFETIME, now_ms).await.unwrap();
+        let removed = forget_gone(&self.0, LIFETIME, now_ms, &Default::default())
+            .await
+            .unwrap();
         let removed: Vec<&str> = removed.iter().map(NodeId::as_str).collect();
         let mut entries = self.0.store().read(ROOT, None).await.unwrap().entries;
         entries.retain(|entry| &*entry.key != ELECTION);

@@ -4,7 +4,10 @@
 use std::{
     collections::HashMap,
     panic::AssertUnwindSafe,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -13,7 +16,10 @@ use longspan_proto::control::{
     self, JobStatus, JobStatuses, Publication, RecorderReport, StoredRecording, Witness, job::Task,
 };
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
     task::TaskTracker,
@@ -26,6 +32,12 @@ const UNASSIGNED: &str = "/unassigned";
 // limit: publications in one answer about jobs | node: none | Further unassigned recordings are reported when these are done
 const MAX_REPORTED: usize = 10_000;
 
+/// How long an ephemeral edge that stops waits for its jobs to move. With its users' time that fits the service's 90 s.
+const HAND_OVER: Duration = Duration::from_secs(50);
+/// The time in which an edge's load reaches the others.
+const ANNOUNCEMENT: Duration = Duration::from_secs(4);
+const HAND_OVER_CHECK: Duration = Duration::from_millis(100);
+
 type Start = Box<dyn Fn(Job) -> Option<BoxFuture<'static, ()>> + Send + Sync>;
 
 /// The jobs of one edge.
@@ -37,6 +49,7 @@ pub struct Jobs {
     abilities: Mutex<JobStatuses>,
     /// With the time at which each lost its job.
     orphans: Mutex<Vec<(StoredRecording, Instant)>>,
+    is_ephemeral: AtomicBool,
 }
 
 struct Running {
@@ -104,6 +117,38 @@ impl Jobs {
         running.insert(id, job);
     }
 
+    /// An ephemeral edge reports that it will stop, and waits to learn which others stop with it.
+    pub async fn announce_stop(&self) {
+        if self.is_ephemeral.load(Relaxed) {
+            self.update_abilities(|own| own.is_leaving = true);
+            sleep(ANNOUNCEMENT).await;
+        }
+    }
+
+    /// For an ephemeral edge that stops: waits until others record and restream in its place, and its spools are uploaded.
+    /// Any other edge keeps its spools for its next start.
+    pub async fn hand_over(&self) {
+        if !self.is_ephemeral.load(Relaxed) {
+            return;
+        }
+        let is_needed = |job: &Running| {
+            matches!(
+                *job.task.borrow(),
+                Some(Task::Record(_) | Task::Restream(_) | Task::Transfer(_))
+            )
+        };
+        let moved = async {
+            while self.running.lock().values().any(is_needed) {
+                sleep(HAND_OVER_CHECK).await;
+            }
+        };
+        if timeout(HAND_OVER, moved).await.is_err() {
+            tracing::warn!(
+                "stopping with unfinished jobs: keep this edge's disk, which may have the only copy of recordings"
+            );
+        }
+    }
+
     /// Makes these the edge's jobs, and returns their statuses.
     pub fn assign(
         &self,
@@ -112,6 +157,7 @@ impl Jobs {
         published: impl Fn(&Witness) -> Vec<Publication>,
     ) -> JobStatuses {
         let mut running = self.running.lock();
+        self.is_ephemeral.store(jobs.is_ephemeral, Relaxed);
         let (mut before, mut statuses) = (std::mem::take(&mut *running), Vec::new());
         for control::Job { id, task } in jobs.jobs {
             if let Some(Task::Witness(witness)) = &task {
@@ -338,7 +384,7 @@ mod tests {
             });
             let all = control::Jobs {
                 jobs: all.collect(),
-                keeps_transcodes: false,
+                ..Default::default()
             };
             let statuses = jobs.assign(all, &tasks, |_| Vec::new());
             assert!(statuses.orphans.is_empty());

@@ -121,7 +121,7 @@ impl Streams {
     }
 
     /// For an edge that stops: waits at most `limit` until viewers, and publishers that can, have moved to other
-    /// edges. Other publishers are disconnected last, so that their outage is short.
+    /// edges. Other publishers are disconnected last, so that their outage is short. An ephemeral edge also waits for its jobs.
     pub async fn hand_over(&self, limit: Duration) {
         if !self.rooms.admission.hands_over() {
             return;
@@ -136,5 +136,6 @@ impl Streams {
         if is_watched {
             sleep(REDIRECTS.min(limit)).await;
         }
+        self.jobs.hand_over().await;
     }
 }

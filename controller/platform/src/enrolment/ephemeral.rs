@@ -2,9 +2,9 @@
 //!
 //! An edge leaves the node list when it has been down for the token's time. Its member resource stays until its last
 //! certificate has expired: until then it can come back, and no other machine gets its name. So nothing has to be
-//! revoked.
+//! revoked. One that has the only copy of recordings, or may be serving classes behind a partition, stays on the list.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use longspan_api::Event;
 use longspan_clock::unix_ms;
@@ -16,8 +16,10 @@ use super::{
     enrol::read_entries,
     resource::{Ephemeral, Member},
 };
+use crate::recordings::Recordings;
 use longspan_core::state::{
     key::{Key, Target},
+    query,
     resource::KnownNode,
 };
 use longspan_store::{self as store, Compare, Entry, Leader, Txn, Write, decode, encode};
@@ -30,13 +32,33 @@ const SWEEP: Duration = Duration::from_secs(10);
 
 impl Members {
     /// What fails is left for the next sweep.
-    pub(crate) async fn remove_ephemeral_edges(&self) {
+    pub(crate) async fn remove_ephemeral_edges(&self, recordings: &Recordings) {
         while let Some(enrolment) = &self.enrolment {
             tokio::time::sleep(SWEEP).await;
-            if let Err(why) = forget_gone(&self.cx.leader, enrolment.lifetime, unix_ms()).await {
+            if let Err(why) = self.sweep(recordings, enrolment.lifetime).await {
                 tracing::debug!(%why, "cannot remove an ephemeral edge");
             }
         }
+    }
+
+    async fn sweep(&self, recordings: &Recordings, lifetime: Duration) -> Result<(), Error> {
+        let look = self.cx.backbone.inspect(|state| {
+            (
+                query::ephemeral_edges(state),
+                query::down_edges(state),
+                query::unreachable_nodes(state),
+            )
+        });
+        let (ephemeral, down, mut kept) = look.await?;
+        for (edge, _) in ephemeral {
+            if down.contains(&edge) && recordings.loss_with(&edge).await != Ok(None) {
+                kept.insert(edge);
+            }
+        }
+        for edge in forget_gone(&self.cx.leader, lifetime, unix_ms(), &kept).await? {
+            recordings.forget_edge(&edge).await?;
+        }
+        Ok(())
     }
 }
 
@@ -45,14 +67,18 @@ pub async fn forget_gone(
     leader: &Leader,
     lifetime: Duration,
     now_ms: u64,
+    kept: &BTreeSet<NodeId>,
 ) -> Result<Vec<NodeId>, Error> {
     let store = leader.store();
     let members = read_entries(store, "members/").await?;
     let known = read_entries(store, "known/").await?;
-    let due = members.iter().filter_map(|(id, member)| {
-        let txn = change(id, member, known.get(id), lifetime, now_ms)?;
-        Some((id, txn))
-    });
+    let due = members
+        .iter()
+        .filter(|(id, _)| !kept.contains(*id))
+        .filter_map(|(id, member)| {
+            let txn = change(id, member, known.get(id), lifetime, now_ms)?;
+            Some((id, txn))
+        });
     let mut removed = Vec::new();
     for (id, txn) in due.take(PER_SWEEP).collect::<Vec<_>>() {
         let (mut tx, is_listed) = (Transaction::default(), known.contains_key(id));

@@ -39,7 +39,7 @@ pub struct Members {
     cx: Context,
     tenants: Tenants,
     enrolment: Shared,
-    tokens: Collection<resource::Token>,
+    pub(crate) tokens: Collection<resource::Token>,
     members: Collection<resource::Member>,
     /// Why expired certificates were not renewed.
     refusals: parking_lot::Mutex<std::collections::BTreeMap<NodeId, String>>,

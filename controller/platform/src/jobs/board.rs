@@ -6,7 +6,7 @@ use longspan_api::LimitUsage;
 use longspan_core::state::{Conn, jobs::JobEdge, query};
 use longspan_proto::{
     control::{Job, Jobs, answer::Reply, job::Task, query::Request},
-    features::AUTONOMY,
+    features::{AUTONOMY, CAPACITY},
     ids::NodeId,
 };
 use parking_lot::Mutex;
@@ -118,7 +118,7 @@ impl Board {
                 silent_since.get_or_insert_with(Instant::now);
             }
             let known = before.remove(&info.id);
-            let edge = Edge {
+            let mut edge = Edge {
                 is_lost: silent_since.is_some_and(|it| it.elapsed() >= LOST_AFTER),
                 jobs: known
                     .as_ref()
@@ -130,6 +130,7 @@ impl Board {
                     .and_then(|it| it.report),
                 info,
             };
+            edge.info.is_free &= !edge.report.as_ref().is_some_and(|it| it.is_leaving);
             edges.insert(edge.info.id.clone(), edge);
         }
         queries.retain(|id, _| edges.contains_key(id));
@@ -198,6 +199,7 @@ impl Board {
             let jobs = Jobs {
                 jobs,
                 keeps_transcodes: is_new_leader,
+                is_ephemeral: edge.info.is_ephemeral && CAPACITY.is_in(edge.info.features),
             };
             tokio::spawn(ask(self.0.clone(), backbone.clone(), id.clone(), jobs));
         }

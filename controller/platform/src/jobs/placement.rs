@@ -106,7 +106,12 @@ pub fn choose<'a>(
     let able = candidates
         .into_iter()
         .filter(|it| it.obstacle(need).is_none());
-    able.min_by_key(|edge| {
+    let able = Vec::from_iter(able);
+    let mut sharing = BTreeMap::<_, usize>::new();
+    for edge in able.iter().filter(|_| need.directory == Some("")) {
+        *sharing.entry(edge.directory()).or_default() += 1;
+    }
+    able.into_iter().min_by_key(|edge| {
         let id = &edge.info.id;
         let distance = [&need.room.origins, &need.room.edges]
             .iter()
@@ -114,6 +119,8 @@ pub fn choose<'a>(
             .count();
         (
             !edge.info.is_free,
+            // Its own directory goes with its machine.
+            edge.info.is_ephemeral && sharing.get(edge.directory()) == Some(&1),
             avoid.contains(&edge.info.region),
             edge.jobs.total() + distance * NEARNESS / 2,
         )

@@ -25,7 +25,7 @@ use crate::{
     Error,
     jobs::{
         Feature, Round, WORKING, Work,
-        placement::{choose, explain},
+        placement::{Edge, choose, explain},
     },
 };
 
@@ -273,9 +273,26 @@ impl Decks {
             move_failure: None,
             is_purged: false,
         };
+        // The directory of an ephemeral edge goes with its machine.
+        let has_safer = |own: &Edge| {
+            own.info.is_ephemeral
+                && deck.store.is_none()
+                && board.edges(|edges| {
+                    let best = choose(
+                        able(edges).filter(|edge| !edge.info.http.is_empty()),
+                        deck.need(&activity),
+                        &[],
+                    );
+                    best.is_some_and(|best| {
+                        !best.info.is_ephemeral
+                            && best.info.is_free
+                            && best.directory() != own.directory()
+                    })
+                })
+        };
         let Some(own) = own
             .as_ref()
-            .filter(|own| own.obstacle(deck.need(&activity)).is_none())
+            .filter(|own| own.obstacle(deck.need(&activity)).is_none() && !has_safer(own))
         else {
             let need = deck.need(&activity);
             let url = board.edges(|edges| {

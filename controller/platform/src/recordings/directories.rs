@@ -149,6 +149,29 @@ impl Recordings {
         }))
     }
 
+    /// The same, but only if its directory is not empty and not shared. Without an answer there is no warning.
+    pub async fn loss_with_directory(&self, edge: &NodeId) -> Option<String> {
+        self.directories.read().await.ok()?.get(edge)?;
+        self.own_directory(edge).await.ok()??;
+        self.loss_with(edge).await.ok()?
+    }
+
+    /// Whether it is certain that an edge has no only copy, and can upload its spools.
+    pub async fn can_do_without(&self, edge: &NodeId) -> bool {
+        let uploads = self.board.edges(|edges| {
+            let report = edges
+                .get(edge)
+                .and_then(|edge| edge.report.as_ref())
+                .filter(|it| !it.is_leaving);
+            report.is_some_and(|it| {
+                it.jobs
+                    .iter()
+                    .all(|job| job.spool_bytes == 0 || job.error.is_empty())
+            })
+        });
+        uploads && self.loss_with(edge).await == Ok(None)
+    }
+
     /// An edge has been removed.
     pub async fn forget_edge(&self, edge: &NodeId) -> Result<(), Error> {
         let forgotten = self.cx.change(|tx| Ok(self.directories.delete(tx, edge)?));

@@ -70,7 +70,14 @@ impl Recording {
             .iter_mut()
             .filter(|it| it.until_ms == 0)
         {
-            if !facts.room.allows(&it.country) || (kept.len() == COPIES && !kept.contains(&it.edge))
+            // An ephemeral edge that leaves must empty its spool, even if only one other records.
+            let report = edges.get(&it.edge).and_then(|edge| edge.report.as_ref());
+            let enough = if report.is_some_and(|it| it.is_leaving) {
+                1
+            } else {
+                COPIES
+            };
+            if !facts.room.allows(&it.country) || (kept.len() >= enough && !kept.contains(&it.edge))
             {
                 it.until_ms = now_ms;
             }

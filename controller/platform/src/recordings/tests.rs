@@ -49,6 +49,7 @@ impl World {
                 http: String::new(),
                 conn: Some(1),
                 is_free: true,
+                is_ephemeral: false,
                 features: 0,
             },
             is_lost: false,
@@ -493,12 +494,17 @@ fn a_tenant_with_a_thousand_exports_does_not_hold_up_another() {
             .map(requested),
     );
     assert_eq!(
-        Vec::from_iter(next_exports(&working, &edges).into_keys()),
+        Vec::from_iter(next_exports(&working, &edges, |_| None).into_keys()),
         ["greedy-0", "modest-5000"]
     );
 
+    for quota in 0..=2 {
+        let starts = next_exports(&working[..1_000], &edges, |_| Some(quota));
+        assert_eq!(starts.len(), quota as usize);
+    }
+
     // Each edge does one at a time.
-    for (id, edge) in next_exports(&working, &edges) {
+    for (id, edge) in next_exports(&working, &edges, |_| None) {
         let (recording, _) = working
             .iter_mut()
             .find(|(recording, _)| recording.id == id)
@@ -512,7 +518,12 @@ fn a_tenant_with_a_thousand_exports_does_not_hold_up_another() {
         };
         Arc::make_mut(recording).advance_export(&facts, Some(&edge));
     }
-    assert!(next_exports(&working, &edges).is_empty());
+    assert!(next_exports(&working, &edges, |_| None).is_empty());
+
+    // The other tenant's edge is free again, and the running export counts.
+    working.pop();
+    assert!(next_exports(&working, &edges, |_| Some(1)).is_empty());
+    assert_eq!(next_exports(&working, &edges, |_| Some(2)).len(), 1);
 }
 
 impl World {
@@ -680,4 +691,35 @@ fn a_recording_whose_only_recorder_is_cut_off_continues_beside_a_successor() {
     world.room.announced = Some("rec-2".into());
     assert_eq!(run(&mut world, 60_000, "e0"), (true, false));
     assert_eq!(run(&mut world, 2_000, ""), (false, false));
+}
+
+#[test]
+fn ephemeral_recorders_that_leave_together_stop_when_one_other_edge_has_caught_up() {
+    let mut world = World::new();
+    world.edges.retain(|id, _| id.as_str() < "e3");
+    world.run(5_000);
+    let counts = [(); 8].map(|()| {
+        for edge in world.edges.values_mut().take(2) {
+            edge.info.is_free = false;
+            edge.report.as_mut().unwrap().is_leaving = true;
+        }
+        world.run(STEP_MS);
+        world.recording_edges().len()
+    });
+    assert_eq!(counts, [3, 3, 3, 3, 3, 3, 1, 1]);
+}
+
+#[test]
+fn a_recording_avoids_a_directory_that_only_an_ephemeral_edge_has() {
+    for (directories, expected) in [(["a", "b", "c"], "c"), (["a", "a", "c"], "a")] {
+        let mut world = World::new();
+        world.recording.store = None;
+        world.room.origins.insert("e0".parse().unwrap());
+        for (edge, directory) in world.edges.values_mut().zip(directories) {
+            edge.info.is_ephemeral = directory != "c";
+            edge.report.as_mut().unwrap().directory = directory.into();
+        }
+        world.run(STEP_MS);
+        assert_eq!(world.recording.progress.directory, expected);
+    }
 }

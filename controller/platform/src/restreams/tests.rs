@@ -34,6 +34,7 @@ impl World {
                 http: String::new(),
                 conn: Some(1),
                 is_free: true,
+                is_ephemeral: false,
                 features: features::announced(),
             },
             is_lost: false,

@@ -1,5 +1,7 @@
 //! Which other edges users are sent to, and which edges a new user chooses from. Pure.
 
+use std::collections::HashSet;
+
 use longspan_proto::{ids::NodeId, wire::Role};
 use longspan_relay::node::{Directory, NodeInfo};
 
@@ -7,8 +9,13 @@ use longspan_relay::node::{Directory, NodeInfo};
 pub const MAX_ALTERNATIVES: usize = 4;
 
 /// URLs of other edges for users of the edge `me`: those in its region first, then by distance;
-/// cordoned ones last. Edges that are drained or have no such URL are left out.
-pub fn urls(directory: &Directory, me: &NodeId, url: fn(&NodeInfo) -> &String) -> Vec<String> {
+/// cordoned ones and then `full` ones last. Edges that are drained or have no such URL are left out.
+pub fn urls(
+    directory: &Directory,
+    me: &NodeId,
+    full: &HashSet<String>,
+    url: fn(&NodeInfo) -> &String,
+) -> Vec<String> {
     let mine = directory.get(me);
     let mut edges: Vec<&NodeInfo> = all(directory)
         .filter(|edge| edge.id != *me && !edge.draining && !url(edge).is_empty())
@@ -16,8 +23,9 @@ pub fn urls(directory: &Directory, me: &NodeId, url: fn(&NodeInfo) -> &String) -
     edges.sort_by(|a, b| {
         let distance = |node: &NodeInfo| mine.map_or(0.0, |mine| mine.distance_km(node));
         let elsewhere = |node: &NodeInfo| mine.is_some_and(|mine| mine.region != node.region);
-        a.cordoned
-            .cmp(&b.cordoned)
+        let rank = |node: &NodeInfo| (full.contains(node.id.as_str()), node.cordoned);
+        rank(a)
+            .cmp(&rank(b))
             .then(elsewhere(a).cmp(&elsewhere(b)))
             .then(distance(a).total_cmp(&distance(b)))
             .then(a.id.cmp(&b.id))
@@ -85,7 +93,19 @@ pub(crate) mod tests {
 
     fn named(nodes: Vec<NodeInfo>) -> Vec<String> {
         let me = NodeId::new("me").unwrap();
-        urls(&directory(nodes), &me, |edge| &edge.http_url)
+        urls(&directory(nodes), &me, &["full".into()].into(), |edge| {
+            &edge.http_url
+        })
+    }
+
+    #[test]
+    fn an_edge_that_is_full_or_leaves_too_comes_last() {
+        let nodes = vec![
+            edge("me", "hk", 0.0),
+            edge("full", "hk", 0.0),
+            edge("other", "sg", 9.0),
+        ];
+        assert_eq!(named(nodes), ["http://other", "http://full"]);
     }
 
     #[test]

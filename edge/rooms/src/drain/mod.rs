@@ -8,7 +8,7 @@
 mod admission;
 pub mod alternatives;
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use longspan_proto::time::Time;
 use longspan_relay::node::{Handle, NodeInfo};
@@ -58,6 +58,8 @@ pub struct Admission {
     node: Handle,
     clock: Clock,
     policy: Mutex<AdmissionPolicy>,
+    /// The edges that have no room for users.
+    pub(crate) full: Mutex<HashSet<String>>,
     state: watch::Sender<AdmissionState>,
 }
 
@@ -67,6 +69,7 @@ impl Admission {
             node,
             clock: Clock::default(),
             policy: Mutex::default(),
+            full: Mutex::default(),
             state: watch::Sender::new(AdmissionState::Open),
         }
     }
@@ -84,11 +87,39 @@ impl Admission {
             }
             let known = directory.borrow_and_update().clone();
             let time_left = match (*is_revoked.borrow_and_update(), known.get(self.node.id())) {
-                (true, _) => Some(REVOKED_DRAIN),
+                (true, _) => {
+                    self.policy.lock().skip_delay();
+                    Some(REVOKED_DRAIN)
+                }
                 (false, Some(this_edge)) => this_edge.draining.then_some(this_edge.drain_left),
                 (false, None) => continue,
             };
             self.update(|now, policy| policy.set_drain(now, time_left));
+        }
+    }
+
+    /// See [`AdmissionPolicy::check_health`].
+    pub fn check_health(&self, delay: Duration) -> bool {
+        self.policy.lock().check_health(self.clock.now(), delay)
+    }
+
+    /// See [`AdmissionPolicy::is_leaving`].
+    pub fn is_leaving(&self) -> bool {
+        self.policy.lock().is_leaving()
+    }
+
+    /// See [`AdmissionPolicy::leaves_balancer`].
+    pub fn leaves_balancer(&self) -> bool {
+        self.policy.lock().leaves_balancer()
+    }
+
+    /// Fails the health check from now on, and waits until a load balancer has had the time to notice.
+    pub async fn announce_stop(&self) {
+        let now = self.clock.now();
+        let until = self.policy.lock().announce_stop(now);
+        if let Some(delay) = until.map(|until| until.saturating_since(now)) {
+            tracing::info!(?delay, "waiting for the load balancer to remove this edge");
+            sleep(delay).await;
         }
     }
 
@@ -149,7 +180,7 @@ impl Admission {
 
     fn urls(&self, url: fn(&NodeInfo) -> &String) -> Vec<String> {
         let directory = self.node.directory();
-        alternatives::urls(&directory.borrow(), self.node.id(), url)
+        alternatives::urls(&directory.borrow(), self.node.id(), &self.full.lock(), url)
     }
 
     /// Whether the edge admits users.

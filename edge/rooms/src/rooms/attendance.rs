@@ -236,6 +236,7 @@ impl Rooms {
             Request::Loads(loads) => {
                 self.verifier.set_shared_key(&loads.key);
                 self.steering.update(loads);
+                *self.admission.full.lock() = self.steering.full_edges();
                 Reply::Done(Default::default())
             }
             Request::Usage(query) => {

@@ -91,6 +91,15 @@ impl Edges {
         }
     }
 
+    /// The edges that are full, overloaded or about to stop.
+    pub fn full(&self) -> impl Iterator<Item = &String> {
+        let full = self
+            .0
+            .iter()
+            .filter(|(_, it)| it.load.viewers >= it.load.max_viewers);
+        full.map(|(edge, _)| edge)
+    }
+
     /// Whether an edge's load is known.
     pub fn contains(&self, edge: &str) -> bool {
         self.0.contains_key(edge)

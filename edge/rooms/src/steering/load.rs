@@ -18,6 +18,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A URL that has answered is given up after this many failures in a row.
 const MAX_FAILURES: u32 = 3;
+/// The default capacity: 40 % of the WebRTC viewers that a core can serve.
+const PARTICIPANTS_PER_CORE: f64 = 100.0;
 /// The longest response to a check, in bytes.
 const MAX_RESPONSE: usize = 1_024;
 
@@ -32,6 +34,8 @@ impl Rooms {
                 false => url_error.lock().clear(),
             }
         };
+        let limit = f64::from(media().max_viewers).min(max_members as f64);
+        let by_default = (cores() * PARTICIPANTS_PER_CORE).min(limit * 0.8).max(1.0) as u32;
         let measure = async {
             let cores = cores();
             let mut before = (Instant::now(), cpu_seconds());
@@ -42,6 +46,7 @@ impl Rooms {
                 before = now;
                 self.node.set_load(EdgeLoad {
                     url_error: url_error.lock().clone(),
+                    capacity: self.steering.capacity_participants.unwrap_or(by_default),
                     ..self.load(media(), ((cpu * 100.0) as u32).min(100), max_members)
                 });
                 self.steering.credentials.lock().sweep(unix_seconds());

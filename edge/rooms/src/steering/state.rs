@@ -36,6 +36,8 @@ pub struct Config {
     pub proxies: Proxies,
     /// The bitrate to and from users that this edge can carry.
     pub capacity_bps: Option<u64>,
+    /// The participants that it is planned to serve; none: by its cores and limits.
+    pub capacity_participants: Option<u32>,
     /// Whether users are sent here only while the edge reaches its own public URL.
     pub check_url: bool,
 }
@@ -46,6 +48,7 @@ pub struct Steering {
     pub proxies: Proxies,
     pub(super) locator: Locator,
     pub(super) capacity_bps: Option<u64>,
+    pub(super) capacity_participants: Option<u32>,
     pub(super) check_url: bool,
     pub(super) node: Handle,
     pub(super) clock: Clock,
@@ -64,6 +67,7 @@ impl Steering {
             proxies: config.proxies,
             locator: config.locator,
             capacity_bps: config.capacity_bps,
+            capacity_participants: config.capacity_participants,
             check_url: config.check_url,
             node,
             clock: Clock::default(),
@@ -97,6 +101,10 @@ impl Steering {
         self.edges.lock().update(self.clock.now(), loads);
         self.loads_due();
         self.updated.notify_waiters();
+    }
+
+    pub(crate) fn full_edges(&self) -> std::collections::HashSet<String> {
+        self.edges.lock().full().cloned().collect()
     }
 
     /// At an edge that has just started, waits a short time for the controller's first message.

@@ -27,6 +27,11 @@ async fn release_0_3_0_is_upgraded_and_rolled_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn release_0_7_0_is_upgraded() {
+    upgrade_from("0.7.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn release_0_6_0_is_upgraded() {
     upgrade_from("0.6.0").await;
 }

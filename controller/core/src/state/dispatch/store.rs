@@ -151,6 +151,7 @@ impl State {
                     self.policy_stored(name, Some(policy));
                 }
             }
+            (Key::Member(id), _) => self.nodes.member_stored(id, decode(value)),
             (Key::Platform(key), _) => self.platform_stored(key, Some(value)),
             (Key::Class(number), _) => {
                 if let Some(class) = decode::<resource::PolicyClass>(value) {
@@ -242,11 +243,8 @@ impl State {
                     self.router.remove_class(self.cx.now.time, number);
                 }
             }
-            Key::Member(_)
-            | Key::Room(_)
-            | Key::Generation(..)
-            | Key::LastGroup
-            | Key::Election => {}
+            Key::Member(id) => self.nodes.member_stored(id, None),
+            Key::Room(_) | Key::Generation(..) | Key::LastGroup | Key::Election => {}
         }
     }
 

@@ -26,6 +26,12 @@ const AT_ONCE: usize = 50;
 /// Nodes are told of a controller for so long after it ran last.
 pub const CONTROLLER_KEPT: Duration = Duration::from_secs(30 * 24 * 3_600);
 
+/// What the state reads of a member, which `platform` writes.
+#[derive(serde::Deserialize)]
+pub(crate) struct Enrolled {
+    ephemeral: Option<serde::de::IgnoredAny>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Membership {
     /// All nodes that were here once.
@@ -36,6 +42,7 @@ pub(crate) struct Membership {
     gone: BTreeMap<NodeId, u64>,
     /// Revoked nodes whose attempts to come back were reported.
     reported: BTreeSet<NodeId>,
+    ephemeral: BTreeSet<NodeId>,
 }
 
 impl Membership {
@@ -48,6 +55,10 @@ impl Membership {
         self.known
             .get(node)
             .is_some_and(|known| known.down_ms.is_some())
+    }
+
+    pub fn is_ephemeral(&self, node: &NodeId) -> bool {
+        self.ephemeral.contains(node)
     }
 
     pub fn revocation(&self, node: &NodeId) -> Option<&resource::Revocation> {
@@ -96,6 +107,14 @@ impl Membership {
 }
 
 impl Nodes {
+    /// A member's resource was written; none: it was deleted.
+    pub fn member_stored(&mut self, node: NodeId, member: Option<Enrolled>) {
+        match member.is_some_and(|member| member.ephemeral.is_some()) {
+            true => self.membership.ephemeral.insert(node),
+            false => self.membership.ephemeral.remove(&node),
+        };
+    }
+
     /// The resources to write, and what is reported then. `None`: it is so already.
     #[allow(
         clippy::type_complexity,

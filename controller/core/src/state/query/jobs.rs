@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::Transcoding;
 use longspan_proto::{
-    features::{Feature, RECORDING, RECORDING_PACKS, SLIDES, TRANSCODING},
+    features::{CAPACITY, Feature, RECORDING, RECORDING_PACKS, SLIDES, TRANSCODING},
     ids::{BootId, Generation, NodeId, Region, RoomName, Stream},
     wire::Role,
 };
@@ -32,6 +32,8 @@ pub struct JobEdge {
     pub conn: Option<Conn>,
     /// It is attached to a relay, and neither cordoned nor draining.
     pub is_free: bool,
+    /// It joined with an ephemeral token, so its disk may not outlast its process.
+    pub is_ephemeral: bool,
     /// The features that it announces.
     pub features: u64,
 }
@@ -108,6 +110,7 @@ pub fn job_edges(state: &State) -> Vec<JobEdge> {
         conn: edge.conn,
         features: edge.info.features,
         boot: edge.info.boot,
+        is_ephemeral: nodes.membership().is_ephemeral(&edge.info.id),
         is_free: state.overrides.node(&edge.info.id).is_none()
             && !nodes.attached(&state.router, &edge.info.id).is_empty(),
     });
@@ -165,6 +168,12 @@ pub fn check_slides(state: &State, what: &str) -> Result<(), RequestError> {
     let older = (node.map(|node| node.info.id.clone()))
         .or_else(|| state.nodes.controller_without(&state.cx, SLIDES));
     refuse_older(older.as_ref(), what)
+}
+
+/// Refuses a quota of exports while a controller would drop it.
+pub fn check_export_quota(state: &State) -> Result<(), RequestError> {
+    let older = state.nodes.controller_without(&state.cx, CAPACITY);
+    refuse_older(older.as_ref(), "a quota of exports")
 }
 
 /// The rooms that have a stream.

@@ -1,6 +1,7 @@
 //! Questions that the platform and the operator API ask of the state. They read across its parts, and change nothing.
 
 mod agents;
+mod capacity;
 mod catch_up;
 mod edge_drain;
 pub mod erasures;
@@ -21,7 +22,7 @@ mod routes;
 mod tenant_edges;
 
 pub use self::{
-    agents::*, catch_up::*, edge_drain::*, erasures::*, groups::*, homes::*, impact::*, jobs::*,
-    limits::*, nodes::*, policies::*, policy_removal::*, preview::*, recovery::*, relay_drain::*,
-    rooms::*, routes::*, tenant_edges::*,
+    agents::*, capacity::*, catch_up::*, edge_drain::*, erasures::*, groups::*, homes::*,
+    impact::*, jobs::*, limits::*, nodes::*, policies::*, policy_removal::*, preview::*,
+    recovery::*, relay_drain::*, rooms::*, routes::*, tenant_edges::*,
 };

@@ -76,6 +76,7 @@ fn view_gone(state: &State, known: &resource::KnownNode, links_up: bool) -> api:
         up: false,
         session_ip: None,
         links_up,
+        ephemeral: state.nodes.membership().is_ephemeral(id),
         state: if state.nodes.membership().is_revoked(id) {
             NodeState::Revoked
         } else {
@@ -121,6 +122,7 @@ pub fn view_nodes(state: &State) -> Vec<api::Node> {
             up: node.conn.is_some(),
             session_ip: node.conn.map(|_| node.caller.address.clone()),
             links_up: heard.contains(id),
+            ephemeral: state.nodes.membership().is_ephemeral(id),
             state: node_state(state, node),
             set: state.overrides.node(id).map(Into::into),
             status: node.status.clone(),
@@ -150,7 +152,7 @@ pub fn view_nodes(state: &State) -> Vec<api::Node> {
 }
 
 /// The nodes from which a node with a session has a link that is up.
-fn heard_nodes(state: &State) -> BTreeSet<&NodeId> {
+pub(super) fn heard_nodes(state: &State) -> BTreeSet<&NodeId> {
     let connected = state.nodes.values().filter(|it| it.conn.is_some());
     connected.flat_map(|it| &it.hears).collect()
 }

@@ -139,6 +139,9 @@ fn room_settings(state: &State, name: &RoomName) -> RoomSettings {
         max_participants: shown.and_then(|it| it.max_participants),
         end_when_empty_s: shown.and_then(|it| Some(it.end_when_empty_ms? as f64 / 1e3)),
         starts_ms: shown.and_then(|control| control.starts_ms),
+        expected: shown
+            .map(|control| control.expected.clone())
+            .unwrap_or_default(),
         transcoding: shown.and_then(|control| control.transcoding.clone()),
         p2p: policies.has_p2p(name),
         home: policies.home_of(name).map(ToString::to_string),

@@ -1,5 +1,6 @@
 //! The state with the embedded store's pure engine, in virtual time.
 
+mod capacity;
 mod cases;
 mod edge_drain;
 mod generations;

@@ -3,7 +3,7 @@
 use super::{impact::class, membership::change, *};
 
 /// The leases of the nodes with these numbers have expired.
-fn without(lost: &[usize]) -> World {
+pub fn without(lost: &[usize]) -> World {
     let (mut world, mut conns) = class();
     for at in lost.iter().rev() {
         world.input(0, Input::Disconnected(conns.remove(*at)));

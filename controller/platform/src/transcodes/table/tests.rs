@@ -28,6 +28,7 @@ impl World {
                 http: String::new(),
                 conn: Some(1),
                 is_free: true,
+                is_ephemeral: false,
                 features: 0,
             };
             let report = Some(JobStatuses {

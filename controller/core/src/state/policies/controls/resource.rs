@@ -74,6 +74,9 @@ pub struct Control {
     /// Before this time it admits only room administrators.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starts_ms: Option<u64>,
+    /// Its expected size.
+    #[serde(flatten)]
+    pub expected: longspan_api::Expected,
     /// When somebody first joined after that. Only recorded with `end_when_empty_ms`.
     pub started_ms: u64,
     /// When it was last created or used, to within a day. None: not recorded yet, and it does not expire.
