@@ -121,21 +121,31 @@ async fn set(
         };
         return api.send("/database", &body).await;
     }
-    // The variable applies to the database only if the controller asks for a CA.
+    // The variable applies to the database only if it verifies that.
     let api = context.api()?;
-    match (api.send("/database", &body).await, url.read_ca(file)) {
-        (Err(why), Ok(ca)) if why.to_string().contains("-ca-file") => {
-            // Every node has a certificate from the controller's CA.
-            body.url = body.url.replace("verify-ca", "verify-full");
-            body.ca = Some(ca);
-            let json = api.send("/database", &body).await.map_err(|_| why)?;
-            eprintln!(
-                "longspan: warning: the database is verified with LONGSPAN_CA_FILE; pass --database-ca-file"
-            );
-            Ok(json)
+    if let Ok(ca) = url.read_ca(file) {
+        // Every node has a certificate from the controller's CA.
+        body.url = url.text.replace("verify-ca", "verify-full");
+        body.ca = Some(ca);
+        match api.send("/database", &body).await {
+            Ok(json) => {
+                eprintln!(
+                    "longspan: warning: the database is verified with LONGSPAN_CA_FILE; pass --database-ca-file"
+                );
+                return Ok(json);
+            }
+            Err(why) if !is_about_tls(&why.to_string()) => return Err(why),
+            Err(_) => (body.url, body.ca) = (url.text.clone(), None),
         }
-        (result, _) => result,
     }
+    api.send("/database", &body).await
+}
+
+/// Whether a controller of any release reports that a database has no TLS, or a certificate that it does not accept.
+fn is_about_tls(why: &str) -> bool {
+    ["TLS", "certificate", "encryption"]
+        .iter()
+        .any(|word| why.contains(word))
 }
 
 fn show(database: Database) -> String {

@@ -20,7 +20,7 @@ pub(super) fn parse<'a>(der: &'a CertificateDer) -> Result<X509Certificate<'a>, 
     }
 }
 
-/// Whether rustls refuses it for a server, whoever has issued it.
+/// Whether rustls refuses it for a server, regardless of its issuer.
 pub(super) fn is_legacy(der: &CertificateDer) -> Result<bool, CertificateError> {
     parse(der).map(|certificate| certificate.version == X509Version::V1 || certificate.is_ca())
 }

@@ -1,10 +1,10 @@
 //! What the options of a connection string mean. One that demands security is obeyed or refused, never ignored.
 
-use std::{net::IpAddr, time::Duration};
+use std::net::IpAddr;
 
 use tokio_postgres::{
     Config,
-    config::{ChannelBinding, SslMode, SslNegotiation, TargetSessionAttrs},
+    config::{ChannelBinding, SslMode, SslNegotiation},
 };
 
 use super::{
@@ -12,19 +12,24 @@ use super::{
     tls::{Tls, Verification},
 };
 
-/// For each address of a host, so that a transaction has time to try another.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Probes keep an idle connection open in a NAT, and notice a server that has vanished.
-const KEEPALIVE: Duration = Duration::from_secs(5);
-/// A connection is closed when its data or probes stay unacknowledged for this long.
-const SILENCE: Duration = Duration::from_secs(15);
+/// Times are in seconds.
+const DEFAULTS: [(&str, &str); 5] = [
+    ("application_name", "longspan"),
+    // For each address of a host, so that a transaction has time to try another.
+    ("connect_timeout", "2"),
+    // Probes keep an idle connection open in a NAT, and notice a server that has vanished.
+    ("keepalives_idle", "5"),
+    ("keepalives_interval", "5"),
+    // A connection is closed when its data or probes stay unacknowledged for this long.
+    ("tcp_user_timeout", "15"),
+];
 
-/// The driver reads these as libpq does.
-const OF_DRIVER: &str = "user dbname options application_name channel_binding sslnegotiation";
-/// Timeouts, pools and the encoding are ours to choose. The last line has those of providers and other drivers.
-const IGNORED: &str = "client_encoding fallback_application_name load_balance_hosts sslcompression krbsrvname gsslib \
-    gssdelegation max_protocol_version connect_timeout tcp_user_timeout keepalives keepalives_idle \
-    keepalives_interval keepalives_count keepalives_retries \
+/// The driver reads these.
+const OF_DRIVER: &str = "user dbname options application_name channel_binding sslnegotiation load_balance_hosts \
+    connect_timeout tcp_user_timeout keepalives keepalives_idle keepalives_interval keepalives_retries";
+/// Pools and the encoding are ours to choose. The last line has the options of providers and other drivers.
+const IGNORED: &str = "client_encoding fallback_application_name sslcompression krbsrvname gsslib gssdelegation \
+    max_protocol_version keepalives_count \
     pgbouncer supa connection_limit pool_timeout pool_mode statement_cache_size uselibpqcompat";
 /// Options with the values that ask for nothing more than we do, and what to do about other values.
 const RESTRICTED: &[(&str, &[&str], &str)] = &[
@@ -168,9 +173,12 @@ fn hosts(string: &mut ConnectionString) -> Result<Vec<Host>, String> {
 /// What all hosts share.
 fn common_config(string: &mut ConnectionString) -> Result<Config, String> {
     let (mut passed, mut config) = (ConnectionString::default(), Config::new());
-    passed.set("application_name", "longspan");
     for name in OF_DRIVER.split(' ') {
-        if let Some(value) = string.take(name) {
+        let default = DEFAULTS.iter().find(|(option, _)| *option == name);
+        if let Some(value) = string
+            .take(name)
+            .or(default.map(|(_, value)| (*value).into()))
+        {
             passed.set(name, value);
             config = passed.to_url().parse().map_err(|_| invalid(name))?;
         }
@@ -178,14 +186,6 @@ fn common_config(string: &mut ConnectionString) -> Result<Config, String> {
     if let Some(password) = string.take_bytes("password") {
         config.password(password);
     }
-    // One name may have the addresses of the primary and of its standbys.
-    config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-    config
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_user_timeout(SILENCE);
-    config
-        .keepalives_idle(KEEPALIVE)
-        .keepalives_interval(KEEPALIVE);
     Ok(config)
 }
 
@@ -332,6 +332,22 @@ mod tests {
         ] {
             let options = Options::new(&format!("postgres://ann@{rest}"), ca).unwrap();
             assert_eq!(options.tls.map(|tls| tls.verification), expected, "{rest}");
+        }
+    }
+
+    #[test]
+    fn the_timeouts_of_a_url_replace_the_defaults() {
+        for (query, seconds) in [
+            ("", [2, 5]),
+            ("connect_timeout=4&keepalives_idle=60", [4, 60]),
+        ] {
+            let options = Options::new(&format!("postgres://ann@db?{query}"), None).unwrap();
+            let (_, config) = &options.servers[0];
+            let times = [
+                *config.get_connect_timeout().unwrap(),
+                config.get_keepalives_idle(),
+            ];
+            assert_eq!(times.map(|time| time.as_secs()), seconds);
         }
     }
 

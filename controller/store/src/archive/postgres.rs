@@ -12,7 +12,9 @@ use std::{
 use deadpool_postgres::{Manager, Object, Pool, PoolError};
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
-use tokio_postgres::{Client, NoTls, SimpleQueryMessage, error::SqlState};
+use tokio_postgres::{
+    Client, NoTls, SimpleQueryMessage, config::TargetSessionAttrs, error::SqlState,
+};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::options::Options;
@@ -60,6 +62,8 @@ struct Server {
     name: String,
     requests: Pool,
     upkeep: Pool,
+    /// For requests while it accepts no writes.
+    read_only: Pool,
 }
 
 impl Database {
@@ -72,18 +76,22 @@ impl Database {
         let tls = tls.transpose()?.map(MakeRustlsConnect::new);
         let mut servers = Vec::new();
         for (name, config) in options.servers {
-            let pool = |size| {
+            let pool = |size, target| {
+                let mut config = config.clone();
+                config.target_session_attrs(target);
                 let manager = match &tls {
-                    Some(tls) => Manager::new(config.clone(), tls.clone()),
-                    None => Manager::new(config.clone(), NoTls),
+                    Some(tls) => Manager::new(config, tls.clone()),
+                    None => Manager::new(config, NoTls),
                 };
                 let pool = Pool::builder(manager).max_size(size).build();
                 pool.map_err(|why| why.to_string())
             };
             servers.push(Server {
                 name,
-                requests: pool(REQUEST_CONNECTIONS)?,
-                upkeep: pool(UPKEEP_CONNECTIONS)?,
+                // One name may have the addresses of the primary and of its standbys.
+                requests: pool(REQUEST_CONNECTIONS, TargetSessionAttrs::ReadWrite)?,
+                upkeep: pool(UPKEEP_CONNECTIONS, TargetSessionAttrs::ReadWrite)?,
+                read_only: pool(REQUEST_CONNECTIONS, TargetSessionAttrs::Any)?,
             });
         }
         Ok(Database {
@@ -196,6 +204,10 @@ impl Database {
                 Ok(connection) => return Ok(connection),
                 Err(why) => why.reason(),
             };
+            // Providers make a full database read-only. But one of several servers may be a former primary.
+            if why == READ_ONLY && purpose == Purpose::Request && count == 1 {
+                return server.begin_in(&server.read_only, time, IS_STANDBY).await;
+            }
             server.close_idle();
             failures.push(match count {
                 1 => why,
@@ -214,18 +226,27 @@ impl Server {
             Purpose::Request => &self.requests,
             _ => &self.upkeep,
         };
+        self.begin_in(pool, time, IS_READ_ONLY).await
+    }
+
+    async fn begin_in(
+        &self,
+        pool: &Pool,
+        time: Duration,
+        is_unfit: &str,
+    ) -> Result<Borrowed, Error> {
         if pool.status().available > 0 {
-            match Borrowed::begin(pool, time).await {
+            match Borrowed::begin(pool, time, is_unfit).await {
                 Ok(connection) => return Ok(connection),
                 Err(_) => self.close_idle(),
             }
         }
-        Borrowed::begin(pool, time).await
+        Borrowed::begin(pool, time, is_unfit).await
     }
 
     /// After a restart, a switchover or the loss of the server, each idle connection would fail once.
     fn close_idle(&self) {
-        for pool in [&self.requests, &self.upkeep] {
+        for pool in [&self.requests, &self.upkeep, &self.read_only] {
             pool.retain(|_, _| false);
         }
     }
@@ -235,6 +256,10 @@ fn late(time: Duration) -> Error {
     Error::Database(format!("no response within {time:?}"))
 }
 
+const IS_READ_ONLY: &str = "current_setting('transaction_read_only')::boolean";
+/// A standby may lack rows that have left the store.
+const IS_STANDBY: &str = "pg_is_in_recovery()";
+
 const READ_ONLY: &str = "it is a standby or read-only; name the primary, or list all servers";
 const NOT_OURS: &str = "it does not hold this backbone's history; restore it, or start a new history with \
     longspan database set --force";
@@ -243,17 +268,17 @@ const NOT_OURS: &str = "it does not hold this backbone's history; restore it, or
 struct Borrowed(Option<Object>);
 
 impl Borrowed {
-    /// Reads need the primary too: a standby may lack rows that have left the store.
-    async fn begin(pool: &Pool, time: Duration) -> Result<Borrowed, Error> {
+    /// Refuses a server at which the SQL condition `is_unfit` holds.
+    async fn begin(pool: &Pool, time: Duration, is_unfit: &str) -> Result<Borrowed, Error> {
         let ms = time.as_millis();
         let begin = format!(
             "BEGIN; SET LOCAL statement_timeout = {ms}; SET LOCAL idle_in_transaction_session_timeout = {ms}; \
-             SHOW transaction_read_only"
+             SELECT {is_unfit}"
         );
         let connection = Borrowed(Some(pool.get().await?));
-        let read_only = connection.client().simple_query(&begin).await?;
-        match cell(&read_only, 0) {
-            "on" => Err(Error::Database(READ_ONLY.into())),
+        let rows = connection.client().simple_query(&begin).await?;
+        match cell(&rows, 0) {
+            "t" => Err(Error::Database(READ_ONLY.into())),
             _ => Ok(connection),
         }
     }

@@ -122,6 +122,23 @@ async fn writes_follow_the_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_primary_answers_requests_and_a_standby_does_not() {
+    let mut postgres = Postgres::start(None).await;
+    let database = connect(&postgres.url(), None).await.unwrap();
+    postgres.query("ALTER SYSTEM SET default_transaction_read_only = on");
+    postgres.reload().await;
+    let why = database.claim().await.unwrap_err().reason();
+    assert!(why.contains("read-only"), "{why}");
+    assert!(database.readers().await.unwrap().is_empty());
+
+    postgres.kill();
+    postgres.write("data/standby.signal", "");
+    postgres.restart().await;
+    let why = database.readers().await.unwrap_err().reason();
+    assert!(why.contains("standby"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn other_roles_that_can_read_the_history_are_listed() {
     let postgres = Postgres::start(None).await;
     let database = connect(&postgres.url(), None).await.unwrap();
