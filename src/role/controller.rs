@@ -53,7 +53,10 @@ pub async fn bind(config: config::Controller, shutdown: CancellationToken) -> Ou
             })
         });
     Ok(BoundRole {
-        run: Box::pin(controller.run(shutdown)),
+        run: Box::pin(async {
+            controller.run(shutdown).await;
+            Ok(())
+        }),
         ready: Arc::new(move || {
             ready.check()?;
             if let Some((own, files)) = &shown {

@@ -110,12 +110,18 @@ pub async fn bind(
     }
     let rooms = ready.streams().rooms.clone();
     let (ready, acme_state) = (node::ready(ready.node().clone(), warnings), acme.clone());
+    let run = telemetry.during(state.node().clone(), edge.run(shutdown));
+    let (run, stopped) = (run.map_err(Failure::failed)?, state.clone());
     Ok(BoundRole {
-        run: Box::pin(
-            telemetry
-                .during(state.node().clone(), edge.run(shutdown))
-                .map_err(Failure::failed)?,
-        ),
+        run: Box::pin(async move {
+            run.await;
+            match stopped.streams().jobs.is_unfinished() {
+                true => Err(Failure::failed(
+                    "stopped with unfinished jobs; keep this edge's disk, which may have the only copy of recordings",
+                )),
+                false => Ok(()),
+            }
+        }),
         ready: Arc::new(move || {
             let mut warnings = ready()?;
             rooms.ready()?;

@@ -73,7 +73,7 @@ impl Options {
 /// A role whose listeners are open.
 pub struct BoundRole {
     /// Runs the role until the shutdown token is cancelled.
-    pub run: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>,
+    pub run: std::pin::Pin<Box<dyn Future<Output = Outcome> + Send>>,
     /// For `/readyz`.
     pub ready: Ready,
     /// For `/debug/state`.
@@ -184,8 +184,8 @@ async fn serve(document: Document, options: &Options) -> Outcome {
     admin_stop.cancel();
     let _ = admin.await;
     match stopped {
-        Ok(()) if shutdown.is_cancelled() => Ok(()),
-        Ok(()) => Err(Failure::failed(format!(
+        Ok(outcome) if shutdown.is_cancelled() => outcome,
+        Ok(_) => Err(Failure::failed(format!(
             "the {role} exited unexpectedly; see its log"
         ))),
         Err(error) => Err(Failure::failed(format!("the {role} failed: {error}"))),

@@ -36,12 +36,13 @@ pub async fn bind(
         limited.set_headroom(headroom)
     });
     tracing::info!(quic = %state.address(), "listening");
+    let run = telemetry.during(node.handle(), node.run(shutdown));
+    let run = run.map_err(Failure::failed)?;
     Ok(BoundRole {
-        run: Box::pin(
-            telemetry
-                .during(node.handle(), node.run(shutdown))
-                .map_err(Failure::failed)?,
-        ),
+        run: Box::pin(async {
+            run.await;
+            Ok(())
+        }),
         ready: node::ready(ready, warnings),
         debug: Box::new(move || state.debug()),
         reload: Box::new(|_| Ok(())),

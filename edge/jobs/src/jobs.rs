@@ -33,6 +33,7 @@ const UNASSIGNED: &str = "/unassigned";
 const MAX_REPORTED: usize = 10_000;
 
 /// How long an ephemeral edge that stops waits for its jobs to move. With its users' time that fits the service's 90 s.
+// limit: time for an ephemeral edge to hand over its jobs | node: none | The edge exits with 1, and its disk must be kept
 const HAND_OVER: Duration = Duration::from_secs(50);
 /// The time in which an edge's load reaches the others.
 const ANNOUNCEMENT: Duration = Duration::from_secs(4);
@@ -49,7 +50,9 @@ pub struct Jobs {
     abilities: Mutex<JobStatuses>,
     /// With the time at which each lost its job.
     orphans: Mutex<Vec<(StoredRecording, Instant)>>,
-    is_ephemeral: AtomicBool,
+    /// When it learned that it is ephemeral.
+    ephemeral_since: Mutex<Option<Instant>>,
+    is_unfinished: AtomicBool,
 }
 
 struct Running {
@@ -119,16 +122,18 @@ impl Jobs {
 
     /// An ephemeral edge reports that it will stop, and waits to learn which others stop with it.
     pub async fn announce_stop(&self) {
-        if self.is_ephemeral.load(Relaxed) {
+        let since = *self.ephemeral_since.lock();
+        if let Some(since) = since {
             self.update_abilities(|own| own.is_leaving = true);
-            sleep(ANNOUNCEMENT).await;
+            // The trial run of `join` ends at once.
+            sleep(ANNOUNCEMENT.min(since.elapsed())).await;
         }
     }
 
     /// For an ephemeral edge that stops: waits until others record and restream in its place, and its spools are uploaded.
-    /// Any other edge keeps its spools for its next start.
-    pub async fn hand_over(&self) {
-        if !self.is_ephemeral.load(Relaxed) {
+    /// Any other edge keeps its spools for its next start. Without `has_successor` there is nothing to wait for.
+    pub async fn hand_over(&self, has_successor: bool) {
+        if self.ephemeral_since.lock().is_none() {
             return;
         }
         let is_needed = |job: &Running| {
@@ -142,11 +147,18 @@ impl Jobs {
                 sleep(HAND_OVER_CHECK).await;
             }
         };
-        if timeout(HAND_OVER, moved).await.is_err() {
-            tracing::warn!(
-                "stopping with unfinished jobs: keep this edge's disk, which may have the only copy of recordings"
-            );
-        }
+        let limit = if has_successor {
+            HAND_OVER
+        } else {
+            Duration::ZERO
+        };
+        self.is_unfinished
+            .store(timeout(limit, moved).await.is_err(), Relaxed);
+    }
+
+    /// Whether the [hand-over](Jobs::hand_over) has failed.
+    pub fn is_unfinished(&self) -> bool {
+        self.is_unfinished.load(Relaxed)
     }
 
     /// Makes these the edge's jobs, and returns their statuses.
@@ -157,7 +169,11 @@ impl Jobs {
         published: impl Fn(&Witness) -> Vec<Publication>,
     ) -> JobStatuses {
         let mut running = self.running.lock();
-        self.is_ephemeral.store(jobs.is_ephemeral, Relaxed);
+        let mut since = self.ephemeral_since.lock();
+        *since = jobs
+            .is_ephemeral
+            .then(|| since.unwrap_or_else(Instant::now));
+        drop(since);
         let (mut before, mut statuses) = (std::mem::take(&mut *running), Vec::new());
         for control::Job { id, task } in jobs.jobs {
             if let Some(Task::Witness(witness)) = &task {
@@ -407,5 +423,29 @@ mod tests {
         assert_eq!(assign(both), [Some(true), None]);
         let started = Vec::from_iter(started.try_iter().map(|job| job.is_assigned()));
         assert_eq!(started, [true, false, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hand_over_fails_if_an_ephemeral_edge_still_records() {
+        for (is_ephemeral, is_recording, has_successor, waited, fails) in [
+            (false, true, true, Duration::ZERO, false),
+            (true, false, false, Duration::ZERO, false),
+            (true, true, false, Duration::ZERO, true),
+            (true, true, true, HAND_OVER, true),
+        ] {
+            let record = is_recording.then(|| control::Job {
+                id: "a/record/1".into(),
+                task: Some(Task::Record(StoredRecording::default())),
+            });
+            let all = control::Jobs {
+                jobs: Vec::from_iter(record),
+                is_ephemeral,
+                ..Default::default()
+            };
+            let (jobs, start) = (Jobs::default(), tokio::time::Instant::now());
+            jobs.assign(all, &TaskTracker::new(), |_| Vec::new());
+            jobs.hand_over(has_successor).await;
+            assert_eq!((start.elapsed(), jobs.is_unfinished()), (waited, fails));
+        }
     }
 }

@@ -124,7 +124,7 @@ impl Streams {
     /// edges. Other publishers are disconnected last, so that their outage is short. An ephemeral edge also waits for its jobs.
     pub async fn hand_over(&self, limit: Duration) {
         if !self.rooms.admission.hands_over() {
-            return;
+            return self.jobs.hand_over(false).await;
         }
         let (is_watched, mut viewers) = (self.viewers.used() > 0, self.viewers.changes());
         let viewers_gone = async { drop(viewers.wait_for(|tally| tally.total() == 0).await) };
@@ -136,6 +136,6 @@ impl Streams {
         if is_watched {
             sleep(REDIRECTS.min(limit)).await;
         }
-        self.jobs.hand_over().await;
+        self.jobs.hand_over(true).await;
     }
 }
