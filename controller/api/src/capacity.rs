@@ -55,8 +55,7 @@ pub struct RegionCapacity {
     pub reason: String,
     /// The participants that a further edge would serve.
     pub edge_capacity: u32,
-    /// Edges that may be serving classes out of the controller's reach. While there are any, `needed` does not fall below the
-    /// present number of edges.
+    /// Edges that may be serving classes out of the controller's reach. They count as needed.
     pub unreachable: u32,
     /// The edge that is cheapest to remove, even if it is needed. Null if none can be removed safely.
     pub cheapest_to_remove: Option<String>,

@@ -96,15 +96,13 @@ impl Region {
             .unwrap_or(DEFAULT_CAPACITY);
         let (edges, unreachable) = (serving().count() as u32, self.unreachable.iter().sum());
         let is_unreported = serving().any(|edge| edge.report == Default::default());
-        let least = if unreachable > 0 || is_unreported {
-            edges + unreachable
-        } else {
-            0
-        };
+        let least = if is_unreported { edges } else { 0 };
         let mut periods = self.peaks(window);
         for period in &mut periods {
-            period.needed =
-                edges_for(period.present + period.expected, &permanent, size).max(least);
+            let for_load = edges_for(period.present + period.expected, &permanent, size);
+            // An unreachable edge may have failed. If its replacement raised the number, the group would grow without end.
+            let with_unreachable = for_load.min(edges) + unreachable;
+            period.needed = for_load.max(with_unreachable).max(least);
         }
         let now = periods[0];
         periods.dedup_by(|next, kept| {
@@ -124,7 +122,7 @@ impl Region {
         }
         reason += &format!(", at {size} per edge, and one spare");
         if unreachable > 0 {
-            reason += &format!("; no fewer than now, because of unreachable edges ({unreachable})");
+            reason += &format!("; unreachable edges ({unreachable}) count as needed");
         }
         RegionCapacity {
             edges,
@@ -342,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_removed_while_edges_are_out_of_reach() {
+    fn edges_out_of_reach_count_as_needed_and_none_is_named_for_removal() {
         let mut region = region(&[("permanent", 0), ("teacher", 1), ("full", 90), ("few", 5)]);
         region.edges[1].publishers = 1;
         let names = Vec::from_iter(region.removable().iter().map(|edge| &*edge.id));
@@ -351,7 +349,18 @@ mod tests {
         assert!(region.removable().is_empty());
         assert_eq!(
             (at(&region, 0).needed, at(&region, 0).ephemeral_needed),
-            (7, 5)
+            (4, 2)
         );
+    }
+
+    #[test]
+    fn replacing_an_unreachable_edge_does_not_raise_the_number_without_end() {
+        let needed = [0, 1, 2, 3, 50].map(|edges| {
+            let mut region = region(&vec![("idle", 0); edges]);
+            region.add_present(0, None, 100);
+            region.unreachable = [0, 3];
+            at(&region, 0).ephemeral_needed
+        });
+        assert_eq!(needed, [3, 4, 5, 5, 5]);
     }
 }
