@@ -15,6 +15,7 @@ use super::{
 };
 
 const DAY: Duration = Duration::from_secs(86_400);
+// limit: participants that a room expects, in each region | room | The request is refused
 const MAX_EXPECTED: u32 = 1_000_000;
 
 /// Get the edges that each region needs

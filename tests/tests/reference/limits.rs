@@ -241,6 +241,9 @@ fn of_resource(declaration: &str) -> Vec<Limit> {
 /// An expression as people write it; as code unless it is a plain number.
 fn number(expression: &str) -> String {
     let expression = expression.trim().trim_end_matches([',', ';']);
+    if let Some((_, seconds)) = expression.split_once("Duration::from_secs(") {
+        return format!("{} s", number(seconds.trim_end_matches(')')));
+    }
     let digits = |text: &str| text.chars().all(|c| c.is_ascii_digit() || c == '_');
     match expression.split(' ').collect::<Vec<_>>()[..] {
         [count] if digits(count) => count.replace('_', ","),

@@ -35,7 +35,7 @@ const CONTROLLER: &[(&str, &str)] = &[
     (READ, "list_join_tokens list_overrides list_audit_records stream_events audit_residency"),
     (READ, "list_controllers list_addresses list_prometheus_targets"),
     (OPERATE, "cordon_node uncordon_node drain_node undrain_node revoke_node remove_node"),
-    (READ, "list_tariffs list_limits get_outages"),
+    (READ, "list_tariffs list_limits get_outages get_capacity get_redundancy"),
     (ADMINISTER, "accept_store recover_group"),
     (OPERATE, "set_tariff remove_tariff"),
     (OPERATE, "cordon_link uncordon_link set_link_cost set_link_price pin_route unpin_route move_room"),
