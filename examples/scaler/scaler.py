@@ -29,11 +29,13 @@ def longspan(*words: str) -> Any:
 
 def start() -> None:
     name = f"{region}-{secrets.token_hex(4)}"
-    Path(directory).mkdir(parents=True, exist_ok=True)
+    disk, began = Path(directory, name), time.time()
+    disk.parent.mkdir(parents=True, exist_ok=True)
     with Path(directory, f"{name}.log").open("w") as log:
-        join = ["join", controller, "--name", name, "--data-dir", str(Path(directory, name)), "--run"]
-        machines[name] = subprocess.Popen(["longspan", *join], stdout=log, stderr=log)
-    print(time.time(), "started", name, flush=True)
+        subprocess.run(["longspan", "join", controller, "--name", name, "--data-dir", disk], stdout=log, stderr=log, check=True)
+        edge = ["edge", "--config", f"{disk}/config.toml", "--set", f"data.dir={disk}/data"]
+        machines[name] = subprocess.Popen(["longspan", *edge], stdout=log, stderr=log)
+    print(began, "started", name, flush=True)
 
 
 def stop(name: str) -> None:
@@ -46,8 +48,9 @@ def stop(name: str) -> None:
 def step() -> None:
     for name in [name for name, process in machines.items() if process.poll() is not None]:
         # After a failure the disk may have the only copy of a recording.
-        if machines.pop(name).returncode == 0 and is_expendable(name):
+        if machines[name].returncode == 0 and is_expendable(name):
             shutil.rmtree(Path(directory, name))
+        del machines[name]
         stopping.discard(name)
         print(time.time(), "stopped", name, flush=True)
 
@@ -59,14 +62,15 @@ def step() -> None:
     leaving = stopping | {name for name, state in states.items() if state == "draining"}
     missing = need["ephemeral_needed"] - (len(machines) - len(leaving))
     # Processes on one machine start one at a time, so that each finds free ports.
-    if missing > 0 and len(states) == len(machines):
+    if missing > 0 and all(name in leaving or states.get(name) == "up" for name in machines):
         start()
     elif missing < 0 and need["cheapest_to_remove"] in machines:
         longspan("node", "drain", need["cheapest_to_remove"], "--detach", "--reason", "scaling in")
 
 
 def is_expendable(name: str) -> bool:
-    return not any(longspan(kind, "ls", "--only-on", name)[kind + "s"] for kind in ("recording", "deck"))
+    recordings = longspan("recording", "ls", "--only-on", name)["recordings"]
+    return not recordings and not longspan("deck", "ls", "--only-on", name)
 
 
 while True:

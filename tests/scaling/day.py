@@ -133,16 +133,20 @@ def spot():
     run("node", "cordon", "edge", "--reason", "so that only ephemeral edges record")
     future = lesson("spot", start, start + 45, 0)
     sleep_until(start + 12)
+    # Its own signal would be an edge's second, which ends the hand-over.
+    scaler.send_signal(signal.SIGSTOP)
     run("node", "uncordon", "edge", "--reason", "to take over")
-    time.sleep(2)
     children = Path(f"/proc/{scaler.pid}/task/{scaler.pid}/children").read_text().split()
-    edges = [pid for pid in children if Path(f"/proc/{pid}/fd/1").resolve().parent.name == "machines"]
+    logs = {pid: Path(f"/proc/{pid}/fd/1").resolve() for pid in children}
+    edges = [pid for pid, log in logs.items() if log.parent.name == "machines" and "/record/" in log.read_text()]
     assert len(edges) >= 2, edges
     noticed = time.time()
     for pid in edges:
         os.kill(int(pid), signal.SIGTERM)
-    until("they have left", lambda: not any(Path(f"/proc/{pid}").exists() for pid in edges))
-    left, silence = time.time() - noticed, future.result()
+    until("they have left", lambda: all(") Z " in Path(f"/proc/{pid}/stat").read_text() for pid in edges))
+    left = time.time() - noticed
+    scaler.send_signal(signal.SIGCONT)
+    silence = future.result()
     check_recordings("spot", 1)
     print(f"ok: {len(edges)} edges left in {left:.0f} s, with a complete recording; longest silence {silence:.1f} s")
 
