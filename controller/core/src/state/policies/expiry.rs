@@ -1,12 +1,11 @@
 //! Deletes the policies and CDN settings that came with a class, after it (docs/decisions/room-policies.md).
 //!
-//! Some programs set them once and hold a class in that room every week. So they are deleted soon only for a tenant
-//! that has shown that it does not return to its rooms.
+//! Some programs set them once and hold a class in that room every week. So they outlast the pause between two classes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::ids::{RoomName, Tenant};
-use longspan_store::{BULK, encode};
+use longspan_store::{BULK, MAX_OVER, encode};
 
 use super::cdns::Cdn;
 use crate::state::{
@@ -23,8 +22,8 @@ pub(crate) const ALWAYS_KEPT: usize = 4_096;
 pub(super) const MIN_AGE_MS: u64 = 60_000;
 /// A room that nobody has returned to for this long is abandoned: longer than the pause of a fortnightly class.
 const ABANDONED_MS: u64 = 15 * DAY_MS;
-/// A tenant keeps the settings of this many abandoned rooms. They show that it does not return to its rooms.
-const KEPT_ABANDONED: usize = 20;
+/// Beyond this number, a tenant's oldest settings of rooms that were not reused go early, so that new ones are not refused.
+const MAX_WAITING: usize = MAX_OVER / 10 * 9;
 /// The changes of one kind in one sweep. The rest waits for the next.
 const MAX_CHANGES: usize = 20 * BULK;
 
@@ -107,8 +106,9 @@ impl PoliciesMut<'_> {
         }
         let mut changes = Vec::new();
         for (phases, named) in by_tenant.into_values() {
-            let planned = plan(&phases, self.cx.now.unix_ms, total > ALWAYS_KEPT).into_iter();
-            for (index, new) in planned.take(MAX_CHANGES - changes.len()) {
+            let may_delete = total > ALWAYS_KEPT;
+            let planned = plan(&phases, self.cx.now.unix_ms, may_delete, MAX_WAITING);
+            for (index, new) in planned.into_iter().take(MAX_CHANGES - changes.len()) {
                 let (name, setting) = &named[index];
                 changes.push(change(name.clone(), setting, new));
             }
@@ -132,27 +132,30 @@ fn plan(
     settings: &[(Expiry, Phase)],
     now_ms: u64,
     may_delete: bool,
+    max_waiting: usize,
 ) -> Vec<(usize, Option<Expiry>)> {
-    let gone_for = |expiry: &Expiry| now_ms.saturating_sub(expiry.gone_ms.unwrap_or(now_ms));
-    let is_abandoned = |expiry: &Expiry| !expiry.is_reused && gone_for(expiry) >= ABANDONED_MS;
-    let expiries = || settings.iter().map(|(expiry, _)| expiry);
-    let mut abandoned = expiries().filter(|expiry| is_abandoned(expiry)).count();
-    let never_returns = abandoned >= KEPT_ABANDONED && expiries().all(|expiry| !expiry.is_reused);
-    let mut is_due = |expiry: &Expiry| match (expiry.is_reused, is_abandoned(expiry)) {
-        (true, _) => gone_for(expiry) >= UNUSED_MS,
-        (false, true) if abandoned > KEPT_ABANDONED => {
-            abandoned -= 1;
-            true
-        }
-        (false, true) => false,
-        (false, false) => never_returns,
+    let gone = || {
+        let all = settings.iter().map(|(expiry, _)| expiry).zip(0..);
+        all.filter_map(|(expiry, index)| Some((expiry.is_reused, expiry.gone_ms?, index)))
+    };
+    let excess = gone().count().saturating_sub(max_waiting);
+    let mut unused = Vec::from_iter(gone().filter(|it| excess > 0 && !it.0));
+    unused.sort_unstable();
+    let early = BTreeSet::from_iter(unused.iter().take(excess).map(|it| it.2));
+    let is_due = |index: usize, expiry: &Expiry| {
+        let kept_ms = if expiry.is_reused {
+            UNUSED_MS
+        } else {
+            ABANDONED_MS
+        };
+        early.contains(&index) || expiry.gone_ms.is_some_and(|ms| now_ms >= ms + kept_ms)
     };
     let changes = settings
         .iter()
         .enumerate()
         .filter_map(|(index, (expiry, phase))| {
             let new = match (phase, expiry.gone_ms) {
-                (Phase::Gone, _) if may_delete && is_due(expiry) => None,
+                (Phase::Gone, _) if may_delete && is_due(index, expiry) => None,
                 (Phase::Gone, None) => Some(Expiry {
                     gone_ms: Some(now_ms),
                     ..*expiry
@@ -191,7 +194,7 @@ mod tests {
             let (names, settings): (Vec<u64>, Vec<_>) = (stored.iter())
                 .map(|(room, expiry)| (*room, (*expiry, phase(room))))
                 .unzip();
-            for (index, new) in plan(&settings, day * DAY_MS, true) {
+            for (index, new) in plan(&settings, day * DAY_MS, true, 1_000) {
                 match new {
                     Some(expiry) => stored.insert(names[index], expiry),
                     None => stored.remove(&names[index]),
@@ -206,8 +209,17 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_with_a_name_for_each_class_keeps_one_day() {
-        assert_eq!(year(new_names), (50 + KEPT_ABANDONED, 0));
+    fn a_tenant_with_a_name_for_each_class_keeps_15_days() {
+        assert_eq!(year(new_names), (16 * 50, 0));
+    }
+
+    #[test]
+    fn a_tenant_near_its_limit_loses_the_oldest_of_the_rooms_that_were_not_reused() {
+        let daily = |day: u64| 1_000 + day * 100..1_000 + (day + 1) * 100;
+        let weekly = |day: u64| day.is_multiple_of(7).then_some(1);
+        let (left, lost) = year(|day| daily(day).chain(weekly(day)).collect());
+        // Those of the last two days are not marked yet when the excess is counted.
+        assert_eq!((left, lost), (1_000 + 2 * 100, 0));
     }
 
     #[test]
@@ -221,7 +233,7 @@ mod tests {
     fn a_tenant_with_both_kinds_keeps_its_new_weekly_classes_too() {
         let weekly = |day: u64| (0..=day / 7).filter(move |_| day.is_multiple_of(7));
         let (left, lost) = year(|day| new_names(day).into_iter().chain(weekly(day)).collect());
-        assert_eq!((left, lost), (16 * 50 + KEPT_ABANDONED + 53, 0));
+        assert_eq!((left, lost), (16 * 50 + 53, 0));
     }
 
     #[test]

@@ -64,7 +64,7 @@ fn wait(world: &mut World, days: u64) {
 }
 
 #[test]
-fn the_policies_of_past_classes_go_once_a_tenant_has_shown_that_it_does_not_return() {
+fn the_policies_of_past_classes_go_after_15_days() {
     let mut world = World::new();
     let has_policy =
         |world: &World, name| query::requested_policy(world.state(), &room(name)).is_some();
