@@ -94,6 +94,8 @@ enum Verb {
     Floor(floor::Args),
     /// Measure fan-out through one relay or edge: CPU per delivered frame, latency, memory
     Fanout(fanout::Args),
+    /// Measure classes with cameras and microphones over WebRTC: classes per core, memory, latency, backbone traffic
+    Meeting(webrtc::meeting::Args),
     /// Measure many lessons over one link: CPU per Gbit and per thread, latency, memory
     Trunk(trunk::Args),
     /// Measure the overhead of each additional relay on a path
@@ -163,6 +165,7 @@ pub fn run(bench: &Bench, context: &Context) -> Outcome {
         Verb::Floor(args) if args.quic => block_on(floor::quic(args))?,
         Verb::Floor(args) => floor::run(args)?,
         Verb::Fanout(args) => block_on(fanout::run(args))?,
+        Verb::Meeting(args) => block_on(webrtc::meeting::run(args))?,
         Verb::Trunk(args) => block_on(trunk::run(args))?,
         Verb::Chain(args) => block_on(chain::run(args))?,
         Verb::Join(args) => block_on(join::run(args))?,

@@ -15,7 +15,11 @@ use longspan_command::{
         ports::AnyPorts,
     },
 };
-use longspan_lab::{matrix::Matrix, wan::Profile, world::Everywhere};
+use longspan_lab::{
+    matrix::Matrix,
+    wan::{Loss, Profile},
+    world::Everywhere,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -39,6 +43,8 @@ pub struct Config<'a> {
     pub regions: &'a [&'a str],
     /// The nodes emulate the delays between regions, which takes CPU time.
     pub has_delays: bool,
+    /// With delays: the packet loss between regions, in bursts of 4.
+    pub loss: f64,
     pub controllers: usize,
     pub relays: usize,
     pub edges: usize,
@@ -62,6 +68,7 @@ impl Default for Config<'_> {
         Config {
             regions: &["cn-beijing"],
             has_delays: false,
+            loss: 0.0,
             controllers: 1,
             relays: 3,
             edges: 1,
@@ -142,9 +149,15 @@ impl Loopback {
             Some(etcd) => etcd.members(folder.path(), &addresses.collect::<Outcome<Vec<_>>>()?),
             None => Vec::new(),
         };
-        let clean = Everywhere::Same(Profile::clean());
+        let mut profile = Profile::clean();
+        if config.loss != 0.0 {
+            let (mean, burst) = (config.loss, 4.0);
+            profile.loss = Loss::GilbertElliott { mean, burst };
+            profile.check().map_err(Failure::usage)?;
+        }
+        let everywhere = Everywhere::Same(profile);
         let options = files::Options {
-            wan: config.has_delays.then_some((&matrix, &clean)),
+            wan: config.has_delays.then_some((&matrix, &everywhere)),
             etcd: &etcd::urls(&etcd),
             controller_tls: config.is_secure,
             open: !config.is_secure,

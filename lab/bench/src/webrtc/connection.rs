@@ -9,10 +9,10 @@ use std::{
 use longspan_command::{Failure, Outcome};
 use str0m::{
     Candidate, Event, Input, Output, Rtc,
-    change::SdpAnswer,
-    media::{Direction, MediaKind, Mid},
+    change::{SdpAnswer, SdpPendingOffer},
+    media::{Direction, MediaKind, Mid, Simulcast, SimulcastLayer},
     net::{Protocol, Receive},
-    rtp::RtpWrite,
+    rtp::{ExtensionValues, RtpWrite},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -20,7 +20,7 @@ use tokio::{
     time::{sleep_until, timeout},
 };
 
-use super::media::{OPUS, Packet, VIDEO};
+use super::media::{LAYERS, OPUS, Packet, VIDEO};
 
 /// Time limit for the answer to an offer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,6 +30,63 @@ const MAX_DATAGRAM: usize = 2_000;
 const VIDEO_AGAIN: u8 = 97;
 /// H.264, Constrained Baseline.
 const PROFILE: u32 = 0x42_e01f;
+
+/// A stream in an offer. It has audio.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Offered {
+    pub(super) is_published: bool,
+    pub(super) has_video: bool,
+    pub(super) has_layers: bool,
+}
+
+/// An offer that awaits its answer.
+pub(super) struct Offer {
+    connection: Connection,
+    pending: SdpPendingOffer,
+    pub(super) sdp: String,
+    /// The sections of each stream's audio and video.
+    pub(super) sections: Vec<(Mid, Option<Mid>)>,
+}
+
+impl Offer {
+    /// With a socket at `ip`, which is on this machine. At most one stream is published.
+    pub(super) async fn new(ip: Ipv4Addr, streams: &[Offered]) -> Outcome<Offer> {
+        let mut connection = Connection::new(ip).await?;
+        let (mut changes, mut sections) = (connection.rtc.sdp_api(), Vec::new());
+        for stream in streams {
+            let direction = match stream.is_published {
+                true => Direction::SendOnly,
+                false => Direction::RecvOnly,
+            };
+            let layers = (stream.is_published && stream.has_layers).then(|| Simulcast {
+                send: LAYERS.map(|(name, ..)| SimulcastLayer::new(name)).into(),
+                recv: Vec::new(),
+            });
+            let mut add = |kind, layers| changes.add_media(kind, direction, None, None, layers);
+            let video = stream.has_video.then(|| add(MediaKind::Video, layers));
+            let audio = add(MediaKind::Audio, None);
+            if stream.is_published {
+                (connection.audio, connection.video) = (Some(audio), video);
+            }
+            sections.push((audio, video));
+        }
+        let (offer, pending) = changes.apply().expect("media was added");
+        Ok(Offer {
+            connection,
+            pending,
+            sdp: offer.to_sdp_string(),
+            sections,
+        })
+    }
+
+    pub(super) fn accept(mut self, answer: &str) -> Outcome<Connection> {
+        let answer = SdpAnswer::from_sdp_string(answer).map_err(Failure::failed)?;
+        let changes = self.connection.rtc.sdp_api();
+        let accepted = changes.accept_answer(self.pending, answer);
+        accepted.map_err(Failure::failed)?;
+        Ok(self.connection)
+    }
+}
 
 /// See the [module](self).
 pub(super) struct Connection {
@@ -70,29 +127,25 @@ impl Connection {
 
     /// Publishes by WHIP (RFC 9725) at `url`.
     pub(super) async fn publish(url: &str) -> Outcome<Connection> {
-        Connection::offer(url, Direction::SendOnly).await
+        Connection::offer(url, true).await
     }
 
     /// Watches by WHEP at `url`.
     pub(super) async fn watch(url: &str) -> Outcome<Connection> {
-        Connection::offer(url, Direction::RecvOnly).await
+        Connection::offer(url, false).await
     }
 
-    async fn offer(url: &str, direction: Direction) -> Outcome<Connection> {
-        let mut connection = Connection::new(Ipv4Addr::LOCALHOST).await?;
-        let mut changes = connection.rtc.sdp_api();
-        let mut add = |kind| changes.add_media(kind, direction, None, None, None);
-        connection.video = Some(add(MediaKind::Video));
-        connection.audio = Some(add(MediaKind::Audio));
-        let (offer, pending) = changes.apply().expect("media was added");
-        let answer = timeout(ANSWER_TIMEOUT, post(url, &offer.to_sdp_string())).await;
-        let answer = answer.map_err(|_| {
+    async fn offer(url: &str, is_published: bool) -> Outcome<Connection> {
+        let stream = Offered {
+            is_published,
+            has_video: true,
+            has_layers: false,
+        };
+        let offer = Offer::new(Ipv4Addr::LOCALHOST, &[stream]).await?;
+        let answer = timeout(ANSWER_TIMEOUT, post(url, &offer.sdp)).await;
+        offer.accept(&answer.map_err(|_| {
             Failure::failed(format!("{url}: no response within {ANSWER_TIMEOUT:?}"))
-        })??;
-        let answer = SdpAnswer::from_sdp_string(&answer).map_err(Failure::failed)?;
-        let accepted = connection.rtc.sdp_api().accept_answer(pending, answer);
-        accepted.map_err(Failure::failed)?;
-        Ok(connection)
+        })??)
     }
 
     /// Accepts the offer of a server on this machine. Returns the answer, too.
@@ -118,9 +171,14 @@ impl Connection {
         let number = packet.number.into();
         let write = RtpWrite::new(pt.into(), number, packet.time, Instant::now(), payload)
             .marker(packet.marker)
+            .ext_vals(ExtensionValues {
+                audio_level: packet.level,
+                voice_activity: packet.level.map(|_| false),
+                ..ExtensionValues::default()
+            })
             .nackable(packet.kind == MediaKind::Video);
         let mut api = self.rtc.direct_api();
-        if let Some(stream) = mid.and_then(|mid| api.stream_tx_by_mid(mid, None)) {
+        if let Some(stream) = mid.and_then(|mid| api.stream_tx_by_mid(mid, packet.layer)) {
             stream.write_rtp(write);
         }
     }
