@@ -46,14 +46,10 @@ pub(crate) struct Demand {
 impl Demand {
     /// The smallest layer that fills the view. A screen holds text, so it is never scaled down by choice.
     pub(crate) fn best(&self) -> usize {
-        let layers = self.ladder.layers();
         match self.view.height {
             Some(0) => PAUSED,
             Some(height) if !self.view.is_screen => {
-                let fitting = layers
-                    .iter()
-                    .rposition(|layer| layer.height >= height && !layer.is_transcoded);
-                fitting.unwrap_or(0).max(self.ladder.largest)
+                self.ladder.fitting(height).max(self.ladder.largest)
             }
             _ => self.ladder.largest,
         }

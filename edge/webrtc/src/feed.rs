@@ -3,7 +3,6 @@
 //! Unlike the muxed formats it holds no frames back to interleave the tracks, and fills no gaps: WebRTC players do both.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -33,6 +32,7 @@ use super::{
     budget::{PAUSED, STARTING, View},
     frame::{Converter, RtcFrame},
     layer_choice::LayerChoice,
+    layer_demand::{LayerDemand, Need, Supply},
     onset::Onset,
     playable::check_playable,
     player::catch_up,
@@ -57,7 +57,7 @@ pub type Frames = mpsc::Sender<(FeedId, Arc<RtcFrame>)>;
 #[derive(Debug)]
 pub struct RtcFeed {
     id: FeedId,
-    /// The largest layer that the backbone brings in time. It always comes, and no larger one.
+    /// The largest layer that the backbone brings in time. No larger one comes.
     largest: AtomicUsize,
     /// A viewer cannot decode until the next key frame.
     needs_key_frame: Notify,
@@ -70,10 +70,7 @@ pub struct RtcFeed {
 struct State {
     order: VideoOrder,
     converter: Converter,
-    /// How many viewers want or are shown each layer. The first is not counted.
-    wanted: Vec<usize>,
-    /// How many viewers display it at each height.
-    heights: BTreeMap<u32, usize>,
+    demand: LayerDemand,
     recent: Recent,
     onset: Onset,
     /// The generation has begun without audio, and has had none since.
@@ -128,30 +125,10 @@ impl RtcFeed {
         self.largest.load(Ordering::Relaxed)
     }
 
-    /// A viewer needs the layer `to`, and no longer `from`.
-    fn change_layer(&self, from: usize, to: usize) {
-        if from == to {
-            return;
-        }
-        let mut state = self.state.lock();
-        if state.wanted.len() <= from.max(to) {
-            state.wanted.resize(from.max(to) + 1, 0);
-        }
-        state.wanted[to] += 1;
-        state.wanted[from] = state.wanted[from].saturating_sub(1);
-        self.layers_changed.notify_one();
-    }
-
-    /// A viewer displays it at the height `to`, and no longer `from`.
-    fn change_height(&self, from: Option<u32>, to: Option<u32>) {
-        let heights = &mut self.state.lock().heights;
-        let before = heights.keys().last().copied();
-        from.into_iter()
-            .for_each(|it| *heights.entry(it).or_insert(1) -= 1);
-        to.into_iter()
-            .for_each(|it| *heights.entry(it).or_default() += 1);
-        heights.retain(|_, viewers| *viewers > 0);
-        if heights.keys().last() != before.as_ref() {
+    /// A viewer comes, changes or leaves.
+    fn change_need(&self, from: Option<Need>, to: Option<Need>) {
+        if from != to {
+            self.state.lock().demand.change(from, to);
             self.layers_changed.notify_one();
         }
     }
@@ -160,40 +137,43 @@ impl RtcFeed {
     fn review(&self, reader: &mut Reader, choice: &mut LayerChoice, now: Instant) {
         let (is_late, layers) = (reader.review_video(), self.state.lock().converter.layers());
         let layer = choice.by_lateness(now.into_std(), is_late, layers);
-        if layer == self.largest() {
-            return;
-        }
-        let room = &reader.selection().room;
-        tracing::info!(%room, layer, is_late, "WebRTC viewers switch to another simulcast layer");
-        if is_late {
-            self.need_key_frame();
+        if layer != self.largest() {
+            let room = &reader.selection().room;
+            tracing::info!(%room, layer, is_late, "WebRTC viewers switch to another simulcast layer");
+            if is_late {
+                self.need_key_frame();
+            }
         }
         self.subscribe(reader, choice);
     }
 
-    /// Receives the largest layer that the backbone carries, and the smaller ones that viewers need.
+    /// Receives the layers that viewers need, as far as the backbone carries them.
     fn subscribe(&self, reader: &mut Reader, choice: &LayerChoice) {
         let state = &mut *self.state.lock();
         let largest = choice.among(state.converter.layers());
         self.largest.store(largest, Ordering::Relaxed);
-        let is_wanted = |layer: usize| state.wanted.get(layer) > Some(&0);
-        let is_needed = |layer: &usize| {
-            *layer == largest
-                || (*layer > largest
-                    && (is_wanted(*layer)
-                        || (*layer == state.converter.smallest() && is_wanted(STARTING))))
-        };
-        state.recent.retain(is_needed);
-        let smaller = (largest.max(1)..state.converter.layers()).filter(is_needed);
+        let height = state.demand.height();
+        let fitting = state.converter.ladder().fitting(height);
+        let needed = state.demand.needed(Supply {
+            layers: state.converter.layers(),
+            largest,
+            smallest: state.converter.smallest(),
+            fitting: (
+                fitting,
+                state.recent.arrives(fitting, Instant::now().into_std()),
+            ),
+        });
+        state.recent.retain(|layer| needed.contains(layer));
+        let smaller = needed.iter().filter(|layer| **layer > 0);
         let layers = Layers {
-            first: largest == 0,
+            first: needed.contains(&0),
             smaller: smaller
-                .filter_map(|layer| state.converter.track(layer).cloned())
+                .filter_map(|layer| state.converter.track(*layer).cloned())
                 .collect(),
         };
         state.order.set_layers(&layers);
         reader.set_layers(&layers);
-        reader.set_wanted_height(state.heights.keys().last().copied().unwrap_or(0));
+        reader.set_wanted_height(height);
     }
 
     /// Passes on the video that need not wait any longer. Returns when to call it again.
@@ -302,53 +282,56 @@ impl State {
 /// A WebRTC viewer of a stream. Counted until it is dropped.
 pub struct RtcViewer {
     feed: FeedRef<RtcFeed>,
-    /// The layer that it wants: 0 is the highest.
-    layer: usize,
-    /// The layer that it is sent, until the wanted one has a key frame.
-    shown: usize,
-    /// See [`View::needed_height`].
-    height: u32,
+    need: Need,
     seat: Seat,
 }
 
 impl RtcViewer {
     pub(super) fn new(feed: FeedRef<RtcFeed>, seat: Seat, view: View) -> RtcViewer {
-        feed.change_height(None, Some(view.needed_height()));
         // The layer arrives while the client connects.
         let shown = if view.starts_small() { STARTING } else { 0 };
-        feed.change_layer(0, shown);
-        RtcViewer {
-            height: view.needed_height(),
-            feed,
-            layer: 0,
+        let need = Need {
+            wanted: shown,
             shown,
-            seat,
-        }
+            height: view.needed_height(),
+        };
+        feed.change_need(None, Some(need));
+        RtcViewer { feed, need, seat }
     }
 
     pub(super) fn set_view(&mut self, view: View) {
-        let before = std::mem::replace(&mut self.height, view.needed_height());
-        self.feed.change_height(Some(before), Some(self.height));
+        let height = view.needed_height();
+        self.set_need(Need {
+            height,
+            ..self.need
+        });
+    }
+
+    fn set_need(&mut self, need: Need) {
+        let before = std::mem::replace(&mut self.need, need);
+        self.feed.change_need(Some(before), Some(need));
     }
 
     /// Subscribes to the layers that the viewer wants and is sent. Either may be [`PAUSED`].
     pub fn set_layers(&mut self, wanted: usize, shown: usize) {
-        if shown != self.shown {
+        if shown != self.need.shown {
             self.log().set_rendition(&match shown {
                 0 | STARTING => String::new(),
                 PAUSED => "audio only".to_owned(),
                 layer => format!("layer {layer}"),
             });
         }
-        self.feed.change_layer(self.layer, wanted);
-        self.feed.change_layer(self.shown, shown);
-        (self.layer, self.shown) = (wanted, shown);
+        self.set_need(Need {
+            wanted,
+            shown,
+            ..self.need
+        });
     }
 
     /// The video since the newest key frame: what it needs first.
     pub(super) fn recent(&self) -> Vec<RtcFrame> {
         let (state, largest) = (self.feed.state.lock(), self.feed.largest());
-        if self.shown != STARTING {
+        if self.need.shown != STARTING {
             return catch_up(&state.recent.frames(largest, largest));
         }
         let mut frames = catch_up(&state.recent.frames(state.converter.smallest(), largest));
@@ -379,8 +362,6 @@ impl RtcViewer {
 
 impl Drop for RtcViewer {
     fn drop(&mut self) {
-        self.feed.change_layer(self.layer, 0);
-        self.feed.change_layer(self.shown, 0);
-        self.feed.change_height(Some(self.height), None);
+        self.feed.change_need(Some(self.need), None);
     }
 }

@@ -74,6 +74,12 @@ impl Ladder {
         &self.rungs[..self.count]
     }
 
+    /// The smallest layer that has this height and needs no transcoder, or else the first.
+    pub(crate) fn fitting(&self, height: u32) -> usize {
+        let fits = |layer: &Rung| layer.height >= height && !layer.is_transcoded;
+        self.layers().iter().rposition(fits).unwrap_or(0)
+    }
+
     /// 0 for an unknown layer.
     pub fn bitrate(&self, layer: usize) -> u64 {
         self.layers().get(layer).map_or(0, |rung| rung.bitrate)
@@ -259,7 +265,7 @@ impl Converter {
     }
 
     /// Layers that nobody has watched are estimated from their size.
-    fn ladder(&self) -> Ladder {
+    pub(super) fn ladder(&self) -> Ladder {
         let audio = self.audio_rate.bits_per_s.unwrap_or(ASSUMED_AUDIO);
         let first = self.layers.first();
         let Some((first, rate)) = first.and_then(|it| Some((it, it.rate.bits_per_s?))) else {

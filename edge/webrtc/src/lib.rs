@@ -30,6 +30,7 @@ mod hash_order;
 mod ice_servers;
 mod key_frames;
 mod layer_choice;
+mod layer_demand;
 mod layers;
 mod loss_cause;
 mod measurement;

@@ -1,6 +1,10 @@
 //! Each layer's video since its newest key frame, with which a new viewer begins. Pure.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use crate::{frame::RtcFrame, player::SILENT};
 
@@ -38,6 +42,12 @@ impl Recent {
     /// Forgets the layers that no longer arrive.
     pub(super) fn retain(&mut self, arrives: impl Fn(&usize) -> bool) {
         self.0.retain(|layer, _| arrives(layer));
+    }
+
+    /// Whether a layer's frames arrive.
+    pub(super) fn arrives(&self, layer: usize, now: Instant) -> bool {
+        let newest = self.0.get(&layer).and_then(|(frames, _)| frames.last());
+        newest.is_some_and(|frame| now < frame.arrived + Duration::from_micros(SILENT))
     }
 
     /// Those of the `preferred` layer, unless it lags behind the `largest`.

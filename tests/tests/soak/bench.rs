@@ -29,6 +29,15 @@ fn record() {
 }
 
 #[test]
+fn meeting_sends_only_the_displayed_layers_between_regions() {
+    let report = bench("meeting --classes 1 --size 4 --two-regions --seconds 4");
+    assert!(number(&report, "/relays/rss_bytes") > 0.0, "{report}");
+    // The speaker at 720p and three at 180p take 2.3 Mbit/s; all at 720p would take 7.2.
+    let mbps = number(&report, "/backbone_mbps_per_class");
+    assert!((1.0..4.0).contains(&mbps), "{report}");
+}
+
+#[test]
 fn control_accepts_every_publisher_and_outlives_its_leader() {
     let etcd = std::env::var("LONGSPAN_TEST_ETCD").unwrap_or_else(|_| "/usr/bin/etcd".into());
     let size = "--relays 3 --edges 4 --rooms 20 --publishers 5 --seconds 1 --no-fsync";
