@@ -75,10 +75,10 @@ fn needs(Capacity { regions }: Capacity) -> String {
         "REASON" => region.reason,
     };
     let changes = regions.iter().flat_map(|it| {
-        it.forecast
-            .iter()
-            .skip(1)
-            .map(move |period| (&it.region, period))
+        // Classes that were scheduled one after the other start within milliseconds.
+        let seconds = it.forecast.get(1..).unwrap_or_default();
+        let seconds = seconds.chunk_by(|a, b| a.from_ms / 1_000 == b.from_ms / 1_000);
+        seconds.filter_map(move |periods| Some((&it.region, periods.last()?)))
     });
     if changes.clone().next().is_some() {
         text += "\n";
@@ -104,6 +104,9 @@ fn needs(Capacity { regions }: Capacity) -> String {
 
 fn failures(all: Redundancy) -> String {
     let verdict = match all.carries_classes {
+        true if !all.single_points.is_empty() => {
+            "No present class depends on these, but later ones may."
+        }
         true => "If any one node, zone or link fails, the rest carries the present classes.",
         false => "One failure can stop or degrade present classes.",
     };

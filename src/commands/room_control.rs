@@ -7,6 +7,7 @@ use std::{
 
 use clap::Args;
 use longspan_api::{CreateRoomRequest, EndRequest, Room};
+use longspan_clock::unix_ms;
 use longspan_command::{Context, Outcome, output};
 
 use super::{
@@ -35,7 +36,7 @@ pub struct Create {
     /// Admit only room administrators before this time, such as 2027-03-01T08:00+08:00 (default zone: UTC) or 15m from now
     #[arg(long, value_name = "TIME", value_parser = start_time)]
     starts: Option<u64>,
-    /// Plan capacity for this many participants: in its home region, or in the named one; can be repeated [default: 30]
+    /// Plan capacity for this many participants: in its home region, or in the named one; repeated values add up [default: 30]
     #[arg(long, value_name = "[REGION=]N", requires = "starts", value_parser = expected)]
     expect: Vec<(String, u32)>,
     /// Plan capacity for this time from the start [default: 1h]
@@ -82,7 +83,7 @@ fn expected(text: &str) -> Result<(String, u32), &'static str> {
 }
 
 pub async fn create(options: Create, context: &Context) -> Outcome {
-    let mut by_region = BTreeMap::<_, u32>::new();
+    let (mut by_region, is_planned) = (BTreeMap::<_, u32>::new(), !options.expect.is_empty());
     for (region, count) in options.expect {
         let sum = by_region.entry(region).or_default();
         *sum = sum.saturating_add(count);
@@ -109,6 +110,14 @@ pub async fn create(options: Create, context: &Context) -> Outcome {
     output::show(context.format, &json, |Room { room, .. }| {
         format!("{room}: created\n")
     })?;
+    let length = options.duration.unwrap_or(Duration::from_secs(3_600));
+    let is_over = |starts_ms: &u64| starts_ms.saturating_add(length.as_millis() as u64) < unix_ms();
+    if let Some(starts_ms) = options.starts.filter(|ms| is_planned && is_over(ms)) {
+        let starts = output::utc_time(starts_ms);
+        eprintln!(
+            "longspan: warning: {starts} is in the past, so no capacity is planned for this class"
+        );
+    }
     changes::warn_of_delay(&output::decode::<Room>(&json)?.unreached);
     Ok(())
 }

@@ -65,7 +65,7 @@ impl Capacity {
         if let Some(only) = only {
             let region = demand.remove_entry(only);
             demand = [region.ok_or_else(|| {
-                Error::NotFound(format!("region {} with edges", only.escape_debug()))
+                Error::NotFound(format!("edges of region {}", only.escape_debug()))
             })?]
             .into();
         }

@@ -128,7 +128,8 @@ pub fn demand(
             .into_iter()
             .flat_map(|room| participants(state, room));
         let total: u64 = expected.values().sum();
-        let missing = total.saturating_sub(joined.map(|(_, count)| count).sum());
+        let admitted = total.min(control.max_participants.map_or(u64::MAX, u64::from));
+        let missing = admitted.saturating_sub(joined.map(|(_, count)| count).sum());
         let tenant = (
             name.tenant.to_string(),
             state.policies.quotas(&name.tenant).viewers,
@@ -323,9 +324,7 @@ fn expected<'a>(
     let placed = control.expected.expected_by_region.iter();
     let mut all =
         BTreeMap::from_iter(placed.map(|(region, count)| (region.as_str(), u64::from(*count))));
-    let default = all
-        .is_empty()
-        .then(|| DEFAULT_PARTICIPANTS.min(control.max_participants.unwrap_or(u32::MAX)));
+    let default = all.is_empty().then_some(DEFAULT_PARTICIPANTS);
     let Some(unplaced) = control.expected.expected_participants.or(default) else {
         return all;
     };

@@ -31,6 +31,11 @@ fn those_who_have_not_joined_are_expected_in_their_regions() {
             r#","home":"hk","expected_participants":7,"expected_by_region":{"sg":500},"expected_duration_s":60"#,
             [7, 500],
         ),
+        (
+            "new",
+            r#","expected_by_region":{"sg":500},"max_participants":10"#,
+            [0, 10],
+        ),
         ("new", r#","ended_ms":2"#, [0, 0]),
         ("class", r#","expected_by_region":{"hk":10}"#, [8, 0]),
     ] {
