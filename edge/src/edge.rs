@@ -49,6 +49,12 @@ impl Handle {
         &self.0
     }
 
+    /// Keeps users, load balancers and jobs away from an edge that runs only to check its configuration.
+    pub async fn stay_out_of_service(&self) {
+        self.0.jobs.set_leaving();
+        self.0.rooms.admission.announce_stop().await;
+    }
+
     /// Replaces who may connect from now on. An error changes nothing.
     pub fn change_auth(
         &self,
@@ -111,6 +117,7 @@ impl Edge {
         let (http_url, rtmp_url) = (node.http_url.clone(), node.rtmp_url.clone());
         let region = node.region.clone();
         let events_dir = node.data_dir.as_ref().map(|dir| dir.join("events"));
+        let ephemeral_marker = node.data_dir.as_ref().map(|dir| dir.join("ephemeral"));
         let node = Node::bind(node).await?;
         let config = longspan_rooms::Config {
             auth,
@@ -143,6 +150,9 @@ impl Edge {
         let ffmpeg = transcoding.ffmpeg.clone();
         longspan_streams::transcoding::serve(&streams, transcoding);
         let recorder = Recorder::new(streams.clone(), messages.clone(), &recording, ffmpeg);
+        if let Some(marker) = ephemeral_marker {
+            streams.jobs.restore(marker, recorder.has_spools());
+        }
         let shared = Arc::new(Shared {
             decks: recorder.decks(),
             captions: Default::default(),

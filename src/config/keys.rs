@@ -275,7 +275,7 @@ pub const KEYS: &[Key] = &[
     key("proxy.header", Kind::Text, EDGE, "The header to which trusted proxies append the client's address: x-forwarded-for or forwarded").or("x-forwarded-for"),
     key("proxy.protocol", Kind::Texts, EDGE, "The listeners at which connections from proxy.trusted must begin with a PROXY protocol header, version 1 or 2: http, https, rtmp, rtmps"),
     key("proxy.idle_timeout_s", Kind::Number, EDGE, "How long an HTTP connection from proxy.trusted may be idle, in seconds; keep it above the load balancer's own timeout").or("620"),
-    key("proxy.drain_delay_s", Kind::Number, EDGE, "How long a draining or stopping edge still admits users while /health fails, in seconds; applies only if /health was requested in the last 5 minutes").or("15"),
+    key("proxy.drain_delay_s", Kind::Number, EDGE, "How long a draining or stopping edge still admits users while /health fails, in seconds; the default applies only if /health was requested in the last 5 minutes").or("15"),
     key("messages.presence", Kind::Flag, EDGE, "Publish the presence of this edge's members to their rooms").or("true"),
     key("messages.goaway_seconds", Kind::Number, EDGE, "Grace period for members to move to another edge at shutdown, in seconds; extended by one second per thousand members").or("5"),
     key("limits.viewers", Kind::Number, EDGE, "Maximum number of FLV, MP4, RTMP and WebRTC viewers; HLS viewers are not counted").or("10000"),

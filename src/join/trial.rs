@@ -42,6 +42,7 @@ pub fn run(node: &Node, folder: &Folder) -> Outcome {
     let admin = format!("http://{listen}");
     let mut spec = Spec::node(node.id.clone(), node.role, listen, folder.path());
     spec.set("admin.listen", listen);
+    spec.args.push("--trial".into());
     let runtime = Runtime::new().map_err(Failure::failed)?;
     runtime.block_on(async {
         let child = Child::spawn(spec)?;

@@ -37,12 +37,15 @@ const SAMPLE_LESSON: &[u8] = include_bytes!("../../lab/sample/sample-lesson.flv"
 pub async fn bind(
     config: config::Edge,
     admin_url: String,
+    is_trial: bool,
     shutdown: CancellationToken,
 ) -> Outcome<BoundRole> {
     let public = PublicTls::open(&config)?;
     let limits = limits(&config)?;
     let steering = edge_steering::load(&config)?;
     let balancer = edge_steering::balancer(&config.proxy)?;
+    // An operator who sets the delay has a load balancer, which may make no health checks.
+    let assumed_delay = config.proxy.drain_delay_s.map(|_| balancer.drain_delay);
     let recording = recording(&config)?;
     let transcoding = transcoding(&config.transcoding)?;
     let warnings = lacks_url(&config);
@@ -82,6 +85,11 @@ pub async fn bind(
     .await
     .map_err(Failure::failed)?;
     let handle = edge.handle();
+    if is_trial {
+        handle.stay_out_of_service().await;
+    } else if let Some(delay) = assumed_delay {
+        handle.streams().rooms.admission.assume_balancer(delay);
+    }
     let recorded = handle.clone();
     telemetry.sources.push(Box::new(move |at_ms, span_ms| {
         let streams = recorded.streams();

@@ -57,6 +57,9 @@ pub struct Options {
     /// Exit when standard input closes, so that the nodes of `up` never outlive it
     #[arg(long, hide = true)]
     pub with_parent: bool,
+    /// Attract no users and no jobs, for the trial run of `join`
+    #[arg(long, hide = true)]
+    pub trial: bool,
 }
 
 impl Options {
@@ -66,6 +69,7 @@ impl Options {
             config,
             set: Vec::new(),
             with_parent: false,
+            trial: false,
         }
     }
 }
@@ -129,7 +133,7 @@ async fn serve(document: Document, options: &Options) -> Outcome {
     let url = admin.url();
     let bound = match role {
         Role::Relay => relay::bind(document.parse()?, url, shutdown.clone()).await?,
-        Role::Edge => edge::bind(document.parse()?, url, shutdown.clone()).await?,
+        Role::Edge => edge::bind(document.parse()?, url, options.trial, shutdown.clone()).await?,
         Role::Controller => controller::bind(document.parse()?, shutdown.clone()).await?,
     };
     // The admin listener stops last, so that it reports the state of a drain until the end.

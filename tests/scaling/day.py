@@ -44,7 +44,7 @@ def until(what, check):
         except subprocess.CalledProcessError:
             pass
         time.sleep(0.5)
-    raise TimeoutError(what)
+    raise TimeoutError("\n\n".join([what, run("node", "ls"), run("capacity"), run("recording", "ls")]))
 
 
 def sleep_until(when):
@@ -81,7 +81,9 @@ def lesson(room, start, end, pick):
         sleep_until(start)
         edges = [node["rtmp"].split("/")[2] for node in ask("node", "ls") if node["rtmp"] and node["state"] == "up"]
         source = [TOP / "tests/deploy/publisher.py", TOP / "lab/sample/sample-lesson.flv"]
-        encoder = spawn(room, sys.executable, *source, f"{room}/teacher", teacher, edges[pick % len(edges)])
+        # The scaler may be removing the first one. The encoder then takes the next, as behind a load balancer.
+        first = pick % len(edges)
+        encoder = spawn(room, sys.executable, *source, f"{room}/teacher", teacher, *edges[first:], *edges[:first])
         until("the teacher", lambda: ask("stream", "ls", room))
         # A break of ten minutes.
         silences = list(pool.map(lambda token: watch(room, token, end - HOUR_S / 6), students))

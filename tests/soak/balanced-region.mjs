@@ -27,8 +27,8 @@ function example(language, replacements) {
 
 /** The settings of a TOML text, as the variables that Ansible writes. */
 function variables(toml) {
-  return Object.fromEntries(toml.split(/^\[/m).flatMap((section) => [...section.matchAll(/^(\w+) = \[?"(.*)"/gm)]
-    .map(([, key, value]) => [`LONGSPAN_${section.split("]")[0]}_${key}`.toUpperCase(), value])));
+  return Object.fromEntries(toml.split(/^\[/m).flatMap((section) => [...section.matchAll(/^(\w+) = (?:\[?"(.*)"|(\d+))/gm)]
+    .map(([, key, text, number]) => [`LONGSPAN_${section.split("]")[0]}_${key}`.toUpperCase(), text ?? number])));
 }
 
 async function freeAddresses(count) {

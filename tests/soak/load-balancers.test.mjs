@@ -17,18 +17,18 @@ import { Region, path } from "./balanced-region.mjs";
 /** The address of the client that sends single requests. */
 const VISITOR = "127.0.0.7";
 
-/** Correct answers during a restart: the edge is leaving, a session has ended with its edge, or the encoder is reconnecting. */
-const EXPECTED = [/^503 GET \S*\/go\/ping/, /^404 (PUT|PATCH|DELETE) \S*\/webrtc\/math\//, /^\d+ {"error":"(unknown|silent)_stream"/];
-
-/** Returns a function that sends a request through the balancer, and claims a false address. */
+/** Returns a function that sends a request through the balancer, claims a false address, and follows redirects. */
 function visitor(t, region, token) {
   const agent = new Agent({ keepAlive: true, ca: readFileSync(region.pem), localAddress: VISITOR });
   t.after(() => agent.destroy());
-  return (target, body, type = "text/plain") => {
-    const headers = { "authorization": `Bearer ${token}`, "x-forwarded-for": "192.0.2.66", "content-type": type };
-    return once(request(`https://${region.https}${target}`, { agent, headers, method: body ? "POST" : "GET" }).end(body), "response")
-      .then(async ([response]) => `${response.statusCode} ${await text(response)}`).catch((error) => `${error}: ${target} at ${new Date().toISOString()}`);
+  const send = async (url, headers, body) => {
+    const options = { agent, headers: { "x-forwarded-for": "192.0.2.66", ...headers }, method: body ? "POST" : "GET" };
+    const [response] = await once(request(url, options).end(body), "response");
+    const answer = `${response.statusCode} ${await text(response)}`;
+    return response.statusCode === 307 ? send(response.headers.location, {}) : answer;
   };
+  return (target, body, type = "text/plain") => send(`https://${region.https}${target}`, { "authorization": `Bearer ${token}`, "content-type": type }, body)
+    .catch((error) => `${error}: ${target} at ${new Date().toISOString()}`);
 }
 
 /** 20 pages of about 1 MB, and their media type. */
@@ -56,7 +56,7 @@ for (const balancer of ["haproxy", "nginx"]) test(balancer, async (t) => {
   const world = Object.assign(new World(), { longspan: (...args) => region.longspan(...args), python: python(t) });
   world.key = world.tenant("school");
   const visit = visitor(t, region, world.token("math", "visitor", { roomAdmin: true }));
-  const isBack = ({ name }) => within(`the balancer uses ${name}`, async () => await visit(`/${name}/go/ping`) === `200 {"edge":"${name}"}`);
+  const isBack = ({ name }) => within(`the balancer uses ${name}`, async () => await visit("/go/ping") === `200 {"edge":"${name}"}`);
   for (const edge of region.edges) await isBack(edge);
 
   await t.test("a deck of 20 pages is accepted", async () => assert.match(await visit("/rooms/math/decks", ...await deck()), /^201/));
@@ -86,6 +86,7 @@ for (const balancer of ["haproxy", "nginx"]) test(balancer, async (t) => {
     const before = region.requests().length;
     repeat(t, 50, async () => visits.push(await visit("/rooms/math"), await visit("/rooms/math/decks")));
     repeat(t, 100, async () => visits.push(await playlist()));
+    repeat(t, 100, async () => visits.push(await visit("/go/hls/math/teacher/index.m3u8")));
 
     // The second one is drained first, as by the playbooks.
     for (const [index, edge] of region.edges.entries()) {
@@ -100,9 +101,7 @@ for (const balancer of ["haproxy", "nginx"]) test(balancer, async (t) => {
     t.diagnostic(`${requests.length} requests; the encoder has reconnected ${encoders.length} times`);
     assert.deepEqual([...asked].sort(), ["ben 127.0.0.1", "li 127.0.0.1", `visitor ${VISITOR}`, "wu 127.0.0.1"]);
     // The visitor's answers also have the bodies.
-    const errors = [...visits, ...requests.filter((it) => !it.includes(" /hls/"))].filter((it) => !/^[123]/.test(it));
-    for (const pattern of EXPECTED) t.diagnostic(`${errors.filter((it) => pattern.test(it)).length} × ${pattern}`);
-    assert.deepEqual(errors.filter((it) => !EXPECTED.some((pattern) => pattern.test(it))), []);
+    assert.deepEqual([...visits, ...requests].filter((it) => !/^[123]/.test(it)), []);
     assert.deepEqual(encoders.filter((it) => !it.includes("av_interleaved_write_frame")), [], "the encoder is never refused");
   });
 });

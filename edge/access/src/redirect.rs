@@ -68,6 +68,9 @@ impl Credentials {
 
     /// `now` is in Unix seconds.
     pub fn open(&mut self, sealed: &str, scope: &str, now: u64) -> Result<Content, Denied> {
+        if !self.has_key() {
+            return Err(Denied::KeysUnavailable);
+        }
         let invalid =
             |why| Denied::Invalid(format!("it is the credential of a redirect, and {why}"));
         let (nonce, content) = (self.decrypt(sealed, scope))
@@ -131,6 +134,8 @@ mod tests {
         for len in 0..sealed.len() {
             assert!(credentials.open(&sealed[..len], "scope", 0).is_err());
         }
+        let without_key = Credentials::default().open(&sealed, "scope", 0);
+        assert!(without_key == Err(Denied::KeysUnavailable));
         credentials.set_key(&[8; 32]);
         assert!(credentials.open(&sealed, "scope", 0).is_err());
     }

@@ -3,9 +3,11 @@
 
 use std::{
     collections::HashMap,
+    fs,
     panic::AssertUnwindSafe,
+    path::PathBuf,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -50,8 +52,11 @@ pub struct Jobs {
     abilities: Mutex<JobStatuses>,
     /// With the time at which each lost its job.
     orphans: Mutex<Vec<(StoredRecording, Instant)>>,
-    /// When it learned that it is ephemeral.
-    ephemeral_since: Mutex<Option<Instant>>,
+    is_ephemeral: AtomicBool,
+    /// An empty file that exists while it is ephemeral, for a start without a controller.
+    marker: OnceLock<PathBuf>,
+    /// It has spools of an earlier run, and no controller has sent their jobs yet.
+    awaits_jobs: AtomicBool,
     is_unfinished: AtomicBool,
 }
 
@@ -120,20 +125,42 @@ impl Jobs {
         running.insert(id, job);
     }
 
+    /// Learns from `marker` whether the edge was ephemeral in its last run, and keeps that file up to date.
+    pub fn restore(&self, marker: PathBuf, has_spools: bool) {
+        self.is_ephemeral.store(marker.exists(), Relaxed);
+        self.awaits_jobs.store(has_spools, Relaxed);
+        self.marker.get_or_init(|| marker);
+    }
+
+    /// Reports that the edge takes no further jobs. Returns whether that is new.
+    pub fn set_leaving(&self) -> bool {
+        !std::mem::replace(&mut self.abilities.lock().is_leaving, true)
+    }
+
     /// An ephemeral edge reports that it will stop, and waits to learn which others stop with it.
     pub async fn announce_stop(&self) {
-        let since = *self.ephemeral_since.lock();
-        if let Some(since) = since {
-            self.update_abilities(|own| own.is_leaving = true);
-            // The trial run of `join` ends at once.
-            sleep(ANNOUNCEMENT.min(since.elapsed())).await;
+        if self.is_ephemeral.load(Relaxed) && self.set_leaving() {
+            sleep(ANNOUNCEMENT).await;
+        }
+    }
+
+    fn set_ephemeral(&self, is_ephemeral: bool) {
+        let is_new = self.is_ephemeral.swap(is_ephemeral, Relaxed) != is_ephemeral;
+        if let Some(marker) = self.marker.get().filter(|_| is_new) {
+            let stored = match is_ephemeral {
+                true => fs::write(marker, ""),
+                false => fs::remove_file(marker),
+            };
+            if let Err(error) = stored {
+                tracing::warn!(%error, file = %marker.display(), "cannot store whether this edge is ephemeral");
+            }
         }
     }
 
     /// For an ephemeral edge that stops: waits until others record and restream in its place, and its spools are uploaded.
     /// Any other edge keeps its spools for its next start. Without `has_successor` there is nothing to wait for.
     pub async fn hand_over(&self, has_successor: bool) {
-        if self.ephemeral_since.lock().is_none() {
+        if !self.is_ephemeral.load(Relaxed) {
             return;
         }
         let is_needed = |job: &Running| {
@@ -143,7 +170,7 @@ impl Jobs {
             )
         };
         let moved = async {
-            while self.running.lock().values().any(is_needed) {
+            while self.awaits_jobs.load(Relaxed) || self.running.lock().values().any(is_needed) {
                 sleep(HAND_OVER_CHECK).await;
             }
         };
@@ -169,11 +196,8 @@ impl Jobs {
         published: impl Fn(&Witness) -> Vec<Publication>,
     ) -> JobStatuses {
         let mut running = self.running.lock();
-        let mut since = self.ephemeral_since.lock();
-        *since = jobs
-            .is_ephemeral
-            .then(|| since.unwrap_or_else(Instant::now));
-        drop(since);
+        self.set_ephemeral(jobs.is_ephemeral);
+        self.awaits_jobs.store(false, Relaxed);
         let (mut before, mut statuses) = (std::mem::take(&mut *running), Vec::new());
         for control::Job { id, task } in jobs.jobs {
             if let Some(Task::Witness(witness)) = &task {
@@ -447,5 +471,29 @@ mod tests {
             jobs.hand_over(has_successor).await;
             assert_eq!((start.elapsed(), jobs.is_unfinished()), (waited, fails));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_ephemeral_edge_that_restarts_without_a_controller_still_has_to_hand_over() {
+        let folder = tempfile::tempdir().unwrap();
+        let run = async |has_spools, told: Option<bool>| {
+            let jobs = Jobs::default();
+            jobs.restore(folder.path().join("ephemeral"), has_spools);
+            if let Some(is_ephemeral) = told {
+                let all = control::Jobs {
+                    is_ephemeral,
+                    ..Default::default()
+                };
+                jobs.assign(all, &TaskTracker::new(), |_| Vec::new());
+            }
+            jobs.hand_over(true).await;
+            jobs.is_unfinished()
+        };
+        assert!(!run(true, None).await);
+        assert!(!run(true, Some(true)).await);
+        assert!(run(true, None).await);
+        assert!(!run(false, None).await);
+        assert!(!run(true, Some(false)).await);
+        assert!(!run(true, None).await);
     }
 }

@@ -157,6 +157,11 @@ impl Recorder {
         recorder
     }
 
+    /// Whether its spools have data that is not in a store yet.
+    pub fn has_spools(&self) -> bool {
+        self.spools.as_ref().is_ok_and(|spools| spools.used() > 0)
+    }
+
     /// The slides in its stores.
     pub fn decks(&self) -> Arc<Decks> {
         self.decks.clone()

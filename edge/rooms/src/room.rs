@@ -164,6 +164,12 @@ impl Room {
         .await
     }
 
+    /// The same, as soon as this stream is published.
+    pub async fn known_with(&self, stream: &Stream, wait: Duration) -> Option<Arc<RoomState>> {
+        self.wait_for(wait, |state| origin(state, stream).is_some())
+            .await
+    }
+
     /// The same, as soon as it has the room's settings and bans.
     pub async fn settings(&self, wait: Duration) -> Option<Arc<RoomState>> {
         self.wait_for(wait, |_| true).await

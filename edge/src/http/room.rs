@@ -91,7 +91,11 @@ pub(super) async fn edges(State(shared): State<Arc<Shared>>) -> Json<Vec<EdgeInf
         http_url: own.http_url.clone(),
         ..node.clone()
     });
-    let nodes = own.iter().chain(alternatives::selectable(&directory));
+    // Pages move their WebRTC sessions away from an edge that no longer lists itself.
+    let leaving = shared.rooms.admission.is_leaving().then_some(me);
+    let nodes = own
+        .iter()
+        .chain(alternatives::selectable(&directory, leaving));
     let edges = nodes.map(|node| {
         let mut edge = EdgeInfo::from(node);
         edge.current = node.id == *me;

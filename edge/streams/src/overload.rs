@@ -61,7 +61,7 @@ impl Streams {
             viewers,
             // Other edges, also those of older releases, then take it for full.
             max_viewers: match self.is_overloaded() {
-                _ if self.jobs.abilities().is_leaving => 0,
+                _ if self.rooms.admission.will_stop() => 0,
                 true => viewers,
                 false => self.limits.viewers as u32,
             },

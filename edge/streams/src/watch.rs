@@ -5,7 +5,10 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use longspan_access::auth::Verb;
 use longspan_media::{Catalog, Profile};
-use longspan_proto::ids::{RoomName, Stream, Track};
+use longspan_proto::{
+    ids::{RoomName, Stream, Track},
+    time::Time,
+};
 use longspan_relay::pools::Slot;
 use longspan_rooms::{CountGuard, Permit, Room, metrics::Session};
 
@@ -128,7 +131,7 @@ impl Streams {
             let room = name.room.to_string();
             return Err(WatchError::Unavailable { room });
         };
-        if room.origin(&state, stream).is_none() {
+        if room.origin(&state, stream).is_none() && !self.is_published_again(&room, stream).await {
             return Err(WatchError::unknown_stream(name, stream));
         }
         let Some(chosen) = &selection.rendition else {
@@ -157,6 +160,14 @@ impl Streams {
             track: chosen.to_string(),
             known,
         })
+    }
+
+    /// After a restart, a load balancer returns viewers sooner than the encoders reconnect that the stop has disconnected.
+    async fn is_published_again(&self, room: &Room, stream: &Stream) -> bool {
+        let running = self.clock.now().saturating_since(Time::ZERO);
+        let left = self.limits.publisher_grace.saturating_sub(running);
+        let wait = left.min(self.limits.first_frame);
+        self.rooms.admission.has_balancer() && room.known_with(stream, wait).await.is_some()
     }
 
     /// A stream's catalog, from its publisher's edge. `None` if it is not published, or does not arrive in time.

@@ -20,7 +20,7 @@ use tokio_util::either::Either;
 use super::{
     application::Application,
     backbone::{Backbone, node_config},
-    client::{get, get_until, token},
+    client::{ask, get, get_until, publish, token},
     logs::{JSON, Logs},
     secure::{self, identity},
 };
@@ -182,6 +182,17 @@ async fn the_health_check_fails_while_a_leaving_edge_still_admits_users() {
         assert_eq!(get("/go/ping").await.status(), 503);
         assert_eq!(get("/edges").await.headers()["connection"], "close");
         assert!(logs.try_connect(index, None, JSON).await.is_ok());
+        if index == 0 {
+            logs.drain(index, None);
+            eventually("it is back", async || get("/health").await.status() == 200).await;
+        } else {
+            let others = async || {
+                let edges = get("/edges").await.into_body();
+                let edges: Vec<serde_json::Value> = serde_json::from_slice(&edges).unwrap();
+                edges.len() == 1 && edges[0]["http"] == logs.edges[0].url()
+            };
+            eventually("it lists only the other edge", others).await;
+        }
     }
 }
 
@@ -192,6 +203,19 @@ async fn an_edge_without_relays_is_not_healthy_and_a_draining_one_still_names_it
     edge.controller.drain(Some(LONG));
     let pong = get_until(&edge, "/go/ping", |it| it.status == 503).await;
     assert_eq!(pong.json()["edge"], "here-edge-1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restart_a_viewer_waits_for_the_encoder_to_reconnect() {
+    let edge = Backbone::open().await;
+    let path = "/hls/math/teacher/index.m3u8";
+    get_until(&edge, path, |it| it.status == 404).await;
+    edge.edge.streams().rooms.admission.check_health(LONG);
+    let mut viewer = ask(&edge, "GET", path, "").await;
+    let _encoder = publish(&edge.rtmp("math/teacher"));
+    let mut status = [0; 12];
+    let read = within("a response", viewer.read_exact(&mut status)).await;
+    assert_eq!((read.unwrap(), &status), (12, b"HTTP/1.1 200"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

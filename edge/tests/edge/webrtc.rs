@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{
     backbone::Backbone,
-    client::{Answer, get, get_until, post, spawn, token},
+    client::{Answer, get, get_until, post, request, spawn, token},
     expiry::ending_in,
 };
 
@@ -90,15 +90,17 @@ async fn a_whep_session_ends_with_its_token() {
     let edge = Backbone::with(false, Limits::default()).await;
     let open = async |token: String| {
         let path = format!("/whep/math/teacher?token={token}");
-        assert_eq!(
-            post(&edge, &path, "application/sdp", OFFER).await.status,
-            201
-        );
+        let answer = post(&edge, &path, "application/sdp", OFFER).await;
+        assert_eq!(answer.status, 201);
+        answer.location()
     };
     // Neither client connects. If that ended the sessions, the first one would end first.
     let lasting = token("ben", json!({}));
     open(lasting.clone()).await;
-    open(ending_in(3)).await;
+    let session = open(ending_in(3)).await;
     let path = format!("/rooms/math?token={lasting}");
     get_until(&edge, &path, |room| room.json()["viewers"] == 1).await;
+    // A client that deletes it a little later has made no mistake.
+    get_until(&edge, &session, |answer| answer.status == 404).await;
+    assert_eq!(request(&edge, "DELETE", &session, "").await.status, 200);
 }

@@ -1,7 +1,7 @@
 //! The sessions of an edge: opens them, finds them again by their URL, and hands them datagrams.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     io,
     net::SocketAddr,
     sync::{
@@ -38,6 +38,9 @@ const MAX_WORKERS: usize = 8;
 
 /// The length of a session's name in its URL, which nobody can guess: 190 bits.
 const NAME: usize = 32;
+
+/// How many ended sessions a `DELETE` still succeeds for.
+const REMEMBERED: usize = 1_024;
 
 /// How long clients have to leave an edge that stops before their sessions are closed.
 const LEAVE: Duration = Duration::from_secs(3);
@@ -126,7 +129,12 @@ pub enum ChangeError {
 }
 
 /// Sessions by their names.
-type Sessions = Mutex<HashMap<String, Known>>;
+#[derive(Default)]
+struct Sessions {
+    open: Mutex<HashMap<String, Known>>,
+    /// The last ones that have ended without a `DELETE`. A browser's request often arrives after it has closed DTLS.
+    ended: Mutex<VecDeque<String>>,
+}
 
 struct Known {
     connection: Connection,
@@ -144,7 +152,11 @@ struct Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.sessions.lock().remove(&self.name);
+        if self.sessions.open.lock().remove(&self.name).is_some() {
+            let mut ended = self.sessions.ended.lock();
+            ended.push_front(std::mem::take(&mut self.name));
+            ended.truncate(REMEMBERED);
+        }
     }
 }
 
@@ -287,7 +299,7 @@ impl Server {
             version: stun_name.clone(),
             bundle: (direction == Direction::Both).then(bundle),
         };
-        self.sessions.lock().insert(name.clone(), known);
+        self.sessions.open.lock().insert(name.clone(), known);
         let guard = Guard {
             sessions: self.sessions.clone(),
             name: name.clone(),
@@ -322,13 +334,13 @@ impl Server {
 
     /// The streams of a session that can have many.
     pub(crate) fn bundle(&self, name: &str) -> Option<Arc<tokio::sync::Mutex<Bundle>>> {
-        self.sessions.lock().get(name)?.bundle.clone()
+        self.sessions.open.lock().get(name)?.bundle.clone()
     }
 
     /// Ends a session. `false` if there is none of this name.
     pub async fn close(&self, name: &str) -> bool {
-        let Some(known) = self.sessions.lock().remove(name) else {
-            return false;
+        let Some(known) = self.sessions.open.lock().remove(name) else {
+            return self.sessions.ended.lock().iter().any(|ended| ended == name);
         };
         known.connection.close().await;
         true
@@ -336,7 +348,7 @@ impl Server {
 
     /// The current version of a session, for `If-Match`.
     pub fn version(&self, name: &str) -> Option<String> {
-        let sessions = self.sessions.lock();
+        let sessions = self.sessions.open.lock();
         sessions.get(name).map(|known| known.version.clone())
     }
 
@@ -362,14 +374,14 @@ impl Server {
         change: impl FnOnce(&str) -> String,
     ) -> Result<(Answer, String), ChangeError> {
         let (connection, text) = {
-            let sessions = self.sessions.lock();
+            let sessions = self.sessions.open.lock();
             let known = sessions.get(name).ok_or(ChangeError::Unknown)?;
             (known.connection.clone(), change(&known.offer))
         };
         let offer = parse(&text)?;
         let answered = connection.ask(|session, now, outbox| session.negotiate(offer, now, outbox));
         let (answer, version) = answered.await.ok_or(ChangeError::Unknown)??;
-        if let Some(known) = self.sessions.lock().get_mut(name) {
+        if let Some(known) = self.sessions.open.lock().get_mut(name) {
             known.offer = text;
             known.version.clone_from(&version);
         }

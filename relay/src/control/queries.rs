@@ -1,7 +1,7 @@
 //! Requests of the leading controller to this node (`Query` in `queries.proto`).
 
 use longspan_proto::control::{Answer, FromNode, Query, answer::Reply, from_node, query::Request};
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TrySendError};
 
 use crate::rooms::Rooms;
 
@@ -58,11 +58,11 @@ pub(super) fn receive(
         }
         Some(request) => match service {
             None => refuse(responder, "it does not serve such requests"),
-            Some(service) => {
-                if let Err(full) = service.try_send(IncomingQuery { request, responder }) {
-                    refuse(full.into_inner().responder, "it is overloaded");
-                }
-            }
+            Some(service) => match service.try_send(IncomingQuery { request, responder }) {
+                Ok(()) => {}
+                Err(TrySendError::Full(query)) => refuse(query.responder, "it is overloaded"),
+                Err(TrySendError::Closed(query)) => refuse(query.responder, "it is stopping"),
+            },
         },
     }
 }

@@ -176,8 +176,13 @@ impl Machine {
     }
 
     pub fn start(&self) -> Process {
+        self.start_with(&[])
+    }
+
+    fn start_with(&self, options: &[&str]) -> Process {
         let mut command = longspan(&[self.role, "--set", "log.level=error", "--config"]);
         command.arg(self.dir.path().join("config.toml"));
+        command.args(options);
         Process::spawn(self.role, command.envs(self.env.clone()))
     }
 }

@@ -226,6 +226,7 @@ async fn ask(contacts: Arc<Mutex<Contacts>>, backbone: Backbone, id: NodeId, job
             if !edge.is_present() {
                 queries.back_since = Some(Instant::now());
             }
+            edge.info.is_free &= !report.is_leaving;
             (edge.report, queries.silent_since) = (Some(report), None);
             queries.has_answered = true;
         }

@@ -32,6 +32,8 @@ pub struct AdmissionPolicy {
     will_stop: bool,
     /// When the health check last passed, and how long its load balancer takes to notice a failure.
     balancer: Option<(Time, Duration)>,
+    /// The same time for a load balancer that makes no health checks.
+    assumed: Option<Duration>,
     /// Until then a leaving edge still admits the users that the load balancer sends.
     open_until: Option<Time>,
 }
@@ -57,6 +59,11 @@ impl AdmissionPolicy {
         !self.is_leaving()
     }
 
+    /// The edge is behind a load balancer, whether or not its health is checked.
+    pub fn assume_balancer(&mut self, delay: Duration) {
+        self.assumed = Some(delay);
+    }
+
     /// The edge will stop. Returns until when it should wait for a load balancer.
     pub fn announce_stop(&mut self, now: Time) -> Option<Time> {
         self.start_delay(now);
@@ -66,14 +73,15 @@ impl AdmissionPolicy {
 
     /// The edge cannot serve users, so it waits for no load balancer.
     pub fn skip_delay(&mut self) {
-        (self.balancer, self.open_until) = (None, None);
+        (self.balancer, self.assumed, self.open_until) = (None, None, None);
     }
 
     fn start_delay(&mut self, now: Time) {
         if !self.is_leaving() {
             self.balancer
                 .take_if(|(at, _)| *at + BALANCER_SILENCE < now);
-            self.open_until = self.balancer.map(|(_, delay)| now + delay);
+            let delay = self.balancer.map(|(_, delay)| delay).or(self.assumed);
+            self.open_until = delay.map(|delay| now + delay);
         }
     }
 
@@ -84,7 +92,17 @@ impl AdmissionPolicy {
 
     /// Whether it is leaving, and a load balancer has been sending users to it.
     pub fn leaves_balancer(&self) -> bool {
-        self.is_leaving() && self.balancer.is_some()
+        self.is_leaving() && self.has_balancer()
+    }
+
+    /// Whether its stop has been announced.
+    pub fn will_stop(&self) -> bool {
+        self.will_stop
+    }
+
+    /// Whether a load balancer has been sending users to it.
+    pub fn has_balancer(&self) -> bool {
+        self.balancer.is_some() || self.assumed.is_some()
     }
 
     /// The edge stops.
@@ -200,6 +218,9 @@ mod tests {
         assert_eq!(AdmissionPolicy::default().announce_stop(at(1)), None);
         assert_eq!(balanced().announce_stop(at(300)), Some(at(315)));
         assert_eq!(balanced().announce_stop(at(301)), None);
+        let mut unchecked = AdmissionPolicy::default();
+        unchecked.assume_balancer(Duration::from_secs(15));
+        assert_eq!(unchecked.announce_stop(at(301)), Some(at(316)));
         let mut drained = balanced();
         drained.set_drain(at(1), left(600));
         assert_eq!(drained.announce_stop(at(10)), Some(at(16)));

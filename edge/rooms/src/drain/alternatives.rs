@@ -34,11 +34,11 @@ pub fn urls(
     named.map(|edge| url(edge).clone()).collect()
 }
 
-/// The edges that a new user chooses from, by name. Cordoned and drained ones are listed only if
+/// The edges that a new user chooses from, by name. Cordoned and drained ones, and one that is `leaving`, are listed only if
 /// there are no others: a refusal says more than an empty list.
-pub fn selectable(directory: &Directory) -> Vec<&NodeInfo> {
+pub fn selectable<'a>(directory: &'a Directory, leaving: Option<&NodeId>) -> Vec<&'a NodeInfo> {
     let reachable = || all(directory).filter(|edge| !edge.http_url.is_empty());
-    let rank = |edge: &NodeInfo| (edge.draining, edge.cordoned);
+    let rank = |edge: &NodeInfo| (edge.draining || leaving == Some(&edge.id), edge.cordoned);
     let best = reachable().map(rank).min();
     reachable()
         .filter(|edge| Some(rank(edge)) == best)
@@ -139,7 +139,8 @@ pub(crate) mod tests {
     fn drained_edges_are_selectable_only_if_there_are_no_others() {
         let names = |nodes: &[NodeInfo]| -> String {
             let directory = directory(nodes.to_vec());
-            let selectable = selectable(&directory).into_iter();
+            let leaving = NodeId::new("leaving").unwrap();
+            let selectable = selectable(&directory, Some(&leaving)).into_iter();
             selectable
                 .map(|edge| edge.id.to_string())
                 .collect::<Vec<_>>()
@@ -153,5 +154,8 @@ pub(crate) mod tests {
         assert_eq!(names(&nodes[..2]), "b");
         assert_eq!(names(&nodes[..1]), "a");
         assert_eq!(names(&[]), "");
+        nodes[0] = edge("leaving", "here", 0.0);
+        assert_eq!(names(&nodes[..2]), "b");
+        assert_eq!(names(&nodes[..1]), "leaving");
     }
 }

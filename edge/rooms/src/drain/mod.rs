@@ -103,6 +103,11 @@ impl Admission {
         self.policy.lock().check_health(self.clock.now(), delay)
     }
 
+    /// See [`AdmissionPolicy::assume_balancer`].
+    pub fn assume_balancer(&self, delay: Duration) {
+        self.policy.lock().assume_balancer(delay);
+    }
+
     /// See [`AdmissionPolicy::is_leaving`].
     pub fn is_leaving(&self) -> bool {
         self.policy.lock().is_leaving()
@@ -111,6 +116,16 @@ impl Admission {
     /// See [`AdmissionPolicy::leaves_balancer`].
     pub fn leaves_balancer(&self) -> bool {
         self.policy.lock().leaves_balancer()
+    }
+
+    /// See [`AdmissionPolicy::will_stop`].
+    pub fn will_stop(&self) -> bool {
+        self.policy.lock().will_stop()
+    }
+
+    /// See [`AdmissionPolicy::has_balancer`].
+    pub fn has_balancer(&self) -> bool {
+        self.policy.lock().has_balancer()
     }
 
     /// Fails the health check from now on, and waits until a load balancer has had the time to notice.

@@ -10,7 +10,7 @@ use longspan_telemetry::{cores, cpu_seconds};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::rooms::Rooms;
+use crate::{drain::Admission, rooms::Rooms};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Between two checks of a URL that answers. One that does not is checked after [`INTERVAL`], doubled up to this.
@@ -30,7 +30,7 @@ impl Rooms {
         let url_error = Mutex::new("it has not been checked yet".to_owned());
         let check = async {
             match self.steering.check_url {
-                true => follow_url(url, self.node.id(), &url_error).await,
+                true => follow_url(url, self.node.id(), &self.admission, &url_error).await,
                 false => url_error.lock().clear(),
             }
         };
@@ -76,9 +76,13 @@ impl Rooms {
 }
 
 /// Keeps `error` empty while the URL answers.
-async fn follow_url(url: &str, edge: &str, error: &Mutex<String>) {
+async fn follow_url(url: &str, edge: &str, admission: &Admission, error: &Mutex<String>) {
     let mut failures = 0;
     loop {
+        // A load balancer sends the request to another edge then.
+        while admission.is_leaving() && error.lock().is_empty() {
+            sleep(INTERVAL).await;
+        }
         let checked = timeout(CHECK_TIMEOUT, check(url, edge)).await;
         match checked.unwrap_or_else(|_| Err(format!("no response within {CHECK_TIMEOUT:?}"))) {
             Ok(()) => {

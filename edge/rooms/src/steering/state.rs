@@ -151,7 +151,7 @@ impl Steering {
     pub async fn open_session(&self, secret: &str) -> Result<Option<String>, Denied> {
         match self.open(Some(secret), |_| SESSION.to_owned()).await {
             Ok(content) => Ok(content.map(|content| content.secret)),
-            Err(_) if !self.credentials.lock().has_key() => Err(Denied::KeysUnavailable),
+            Err(Denied::KeysUnavailable) => Err(Denied::KeysUnavailable),
             Err(_) => Err(Denied::Invalid("its session has expired".to_owned())),
         }
     }

@@ -73,3 +73,24 @@ async fn an_ephemeral_edge_with_the_only_copy_of_a_recording_stays_on_the_list()
     eventually("the other has left the list", gone).await;
     assert_eq!(run("node show sg-edge-1").unwrap()["ephemeral"], true);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_trial_run_of_an_edge_gets_no_users_and_no_jobs() {
+    let controller = Controller::start().await;
+    let run = |line: &str| controller.run(&Vec::from_iter(line.split(' ')));
+    let relay = Machine::new("relay").join(&controller, &[], &[]);
+    let _relay = relay.start();
+    let edge = Machine::new("edge").join(&controller, &["--ephemeral"], &[]);
+    let _trial = edge.start_with(&["--trial"]);
+    let is_full = async || {
+        let load = run("node show sg-edge-1").ok()?["status"]["load"].clone();
+        (load["max_viewers"] == 0).then_some(())
+    };
+    eventually("it reports no room for users", is_full).await;
+    run("room create math").unwrap();
+    let is_refused = async || {
+        let why = run("recording start math").expect_err("no edge can record");
+        why.contains("cordoned, draining").then_some(())
+    };
+    eventually("it is not free for jobs", is_refused).await;
+}
