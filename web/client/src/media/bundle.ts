@@ -221,6 +221,7 @@ export class Bundle implements Declaration {
   private closed(): void {
     for (const { id, isClosed } of this.bindings) if (isClosed) this.paused.delete(id);
     if (this.phase === "retired" && this.bindings.every(({ isClosed }) => isClosed)) this.peer.close();
-    else void this.update();
+    // Without streams the session is deleted, which would overtake this request.
+    else if (this.events.wanted().length > 0) void this.update();
   }
 }
