@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{
     connection::Connection,
-    media::{self, Packet, Source, VIDEO},
+    media::{self, OPUS, Packet, Source},
 };
 use crate::{load::Started, report::Distribution};
 
@@ -169,7 +169,7 @@ impl Client {
             if number > *measured.end() {
                 *measured = *measured.start()..=number;
             }
-            let is_video = packet.header.payload_type == VIDEO.into();
+            let is_video = packet.header.payload_type != OPUS.into();
             if is_video && let Some(sent_at) = media::sent_at(&packet.payload) {
                 self.sent_at.insert(source, Some(sent_at));
             }

@@ -191,11 +191,12 @@ impl Server {
                     let connection = janus.join(class, *member).await?;
                     clients.add(connection, Some(member.source()), false);
                 }
-                // A member can be subscribed to once it has connected.
-                sleep(Duration::from_secs(1)).await;
                 for member in members {
                     let others = Vec::from_iter(member.others(members));
-                    clients.add(janus.subscribe(class, &others).await?, None, true);
+                    let (pause, what) = (Duration::from_millis(200), "the members have connected");
+                    let subscribe = async || janus.subscribe(class, &others).await;
+                    let connection = crate::wait::retry(REQUEST_TIMEOUT, pause, what, subscribe);
+                    clients.add(connection.await?, None, true);
                 }
             }
         }
