@@ -17,7 +17,7 @@ use str0m::media::MediaKind;
 use super::{
     connection::{Connection, Offer, Offered},
     media::{OPUS, Packet, Source, VIDEO},
-    meeting::Member,
+    member::Member,
 };
 use crate::{node_process::Processes, usage::Usage, wait};
 

@@ -12,7 +12,7 @@ use super::janus::Janus;
 use super::{
     client::Clients,
     connection::{Connection, Offer, Offered},
-    media::{Source, Voice},
+    member::Member,
 };
 use crate::{
     loopback::{Config, Loopback, admin_text},
@@ -58,33 +58,6 @@ pub struct Args {
     /// Another build of longspan for the nodes
     #[arg(long, hide = true)]
     binary: Option<PathBuf>,
-}
-
-/// A participant of a class.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Member {
-    pub(super) number: u32,
-    pub(super) has_camera: bool,
-    has_noise: bool,
-}
-
-impl Member {
-    pub(super) fn speaks(self) -> bool {
-        self.number == 0
-    }
-
-    fn source(self) -> Source {
-        let voice = match self.has_noise {
-            _ if self.speaks() => Voice::SPEECH,
-            true => Voice::NOISE,
-            false => Voice::SILENCE,
-        };
-        Source::participant(self.has_camera, voice)
-    }
-
-    fn others(self, all: &[Member]) -> impl Iterator<Item = Member> {
-        all.iter().copied().filter(move |other| *other != self)
-    }
 }
 
 pub async fn run(args: &Args) -> Outcome<Value> {

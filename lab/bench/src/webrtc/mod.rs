@@ -6,7 +6,7 @@
 //! * `media`: the published stream.
 //! * `connection`: a client; `client`: what it sends and receives.
 //! * `janus`: another server beside ours.
-//! * `meeting`: classes in which everybody publishes.
+//! * `meeting`: classes in which everybody publishes; `member`: one of their participants.
 
 mod client;
 mod connection;
@@ -14,6 +14,7 @@ mod connection;
 mod janus;
 mod media;
 pub mod meeting;
+mod member;
 
 use std::{path::PathBuf, time::Duration};
 
