@@ -15,7 +15,7 @@ export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) * 2))}
 
 build_tests() {
   step "build: web" dev/web
-  step "build: Rust" cargo build --locked --workspace --bins --tests
+  RUSTC_WRAPPER=${RUSTC_WRAPPER-$top/dev/rustc-unit-tests} step "build: Rust" cargo build --locked --workspace --bins --tests
   export LONGSPAN_BIN=${LONGSPAN_BIN:-$target/debug/longspan}
   LONGSPAN_TEST_NEXTEST=${LONGSPAN_TEST_NEXTEST:-$(dev/nextest)}
   # With this list nextest does not call the compiler again.
