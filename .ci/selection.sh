@@ -1,6 +1,6 @@
 # Sourced by .ci/run: decides which of the optional checks run (docs/contributor/testing.md, "Optional checks").
 # shellcheck shell=bash
-# shellcheck disable=SC2154 # dev/suites.sh sets shares
+# shellcheck disable=SC2154 # dev/suites.sh sets shares, and .ci/run sets all
 
 # Without CI_BASE, a batch of commits is assumed to span at most this many hours.
 batch_hours=12
@@ -9,6 +9,8 @@ mapfile -t optional_shares < <(printf '%s\n' "${shares[@]}" | grep -vx clients/c
 optional_checks=(package playbooks features instructions "${optional_shares[@]}")
 # Each takes minutes. If the inputs of more have changed, the commit selects among them.
 max_shares=2
+# CI is stopped after 90 minutes. The longest check takes 8 on a slow machine, and more if a test is retried.
+last_start_minutes=72
 
 # inputs CHECK: prints the paths whose change makes the check run.
 inputs() {
@@ -44,6 +46,7 @@ reason_to_run() {
   for path in "${paths[@]}"; do
     [ -e "$path" ] || { echo "its input $path does not exist" && return; }
   done
+  paths+=(':!*.md')
   if ! changed=$(git diff --name-only "$2" -- "${paths[@]}" && git ls-files --others --exclude-standard -- "${paths[@]}"); then
     echo "its changes are unknown"
   elif [ -n "$changed" ]; then
@@ -85,3 +88,11 @@ rotate_shares() {
 }
 
 is_selected() { [ -n "${reasons[$1]}" ]; }
+
+# is_due CHECK: succeeds if the check is selected and there is time for it. The run's last lines name a check that was left out.
+is_due() {
+  is_selected "$1" || return
+  [[ -z $all ]] && ((SECONDS >= last_start_minutes * 60)) || return 0
+  note "Not run, since $((SECONDS / 60)) minutes had passed: $1 (${reasons[$1]})"
+  return 1
+}
