@@ -482,3 +482,46 @@ fn a_removal_outlasts_its_edge_until_it_is_recorded() {
         []
     );
 }
+
+#[test]
+fn a_recording_stays_stopped_when_its_stop_is_dropped_before_its_start() {
+    let mut country = Country::cut_off();
+    let watches = [A, B].map(|edge| country.watch(edge, "t/math"));
+    let act = |country: &mut Country, edge: usize, at_ms: u64, change| {
+        let action = RoomAction {
+            id: at_ms.to_string(),
+            tenant: "t".into(),
+            room: "math".into(),
+            at_ms,
+            change: Some(change),
+            ..Default::default()
+        };
+        country.nodes[edge].0.act(country.now, action).unwrap();
+        country.wait(0);
+    };
+    let shown = || {
+        watches.each_ref().map(|watch| {
+            let state = watch.state().borrow().clone().unwrap();
+            state.control.clone().unwrap_or_default().recording
+        })
+    };
+    act(&mut country, A, 1, Change::StartRecording("rec-1".into()));
+    assert_eq!(shown(), ["rec-1"; 2]);
+    act(&mut country, B, 2, Change::StopRecording("rec-1".into()));
+    assert_eq!(shown(), [""; 2]);
+
+    country.reunite();
+    for node in [RELAY, B] {
+        country.input(node, Input::Recorded(true));
+    }
+    country.wait(3);
+    assert_eq!(shown(), [""; 2], "A still has the start");
+    for is_up in [false, true] {
+        country.link(A, is_up);
+    }
+    assert_eq!(shown(), [""; 2], "the relay has it again");
+    assert_eq!(country.nodes[B].1.actions(&room("t/math")), []);
+
+    act(&mut country, A, 3, Change::StartRecording("rec-2".into()));
+    assert_eq!(shown(), ["rec-2"; 2]);
+}

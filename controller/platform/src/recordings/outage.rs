@@ -76,8 +76,11 @@ impl Recording {
                 own.until_ms = facts.now_ms;
             }
         }
+        // A job that began after the end takes nothing from what the edge's earlier job has seen.
+        let is_late = (1..report.since_ms).contains(&it.ended_ms);
         let outage = it.outage.get_or_insert_default();
-        outage.reports.insert(edge.clone(), !report.is_partial);
+        let is_whole = outage.reports.entry(edge.clone()).or_default();
+        *is_whole = !report.is_partial || (is_late && *is_whole);
         if (it.recorders.iter()).all(|known| outage.reports.contains_key(&known.edge)) {
             outage.awaited_until_ms = outage.awaited_until_ms.min(facts.now_ms + SETTLING_MS);
         }

@@ -611,6 +611,22 @@ fn a_class_within_an_outage_has_its_own_times_and_is_complete_only_if_a_recorder
 }
 
 #[test]
+fn a_recorder_that_has_seen_the_end_and_begins_again_leaves_the_recording_complete() {
+    for (since_ms, is_complete) in [(9_001, true), (8_999, false)] {
+        let (mut world, mut report) = World::after_outage();
+        report.ended_ms = 9_000;
+        world.report("e0", &report);
+        world.run(10_000);
+        assert!(world.recording.is_complete());
+
+        (report.since_ms, report.is_partial) = (since_ms, true);
+        world.report("e0", &report);
+        world.run(10_000);
+        assert_eq!(world.recording.is_complete(), is_complete, "{since_ms}");
+    }
+}
+
+#[test]
 fn an_edges_recording_continues_unless_the_controller_has_another() {
     for (announced, state, copies) in [
         ("rec-1", RecordingState::Recording, 2),

@@ -1,9 +1,14 @@
 //! What the registries have told an edge of one room.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use longspan_proto::{
-    control::{RegisteredRoom, RegisteredStream, Registration, RoomAction, RoomState},
+    control::{
+        RegisteredRoom, RegisteredStream, Registration, RoomAction, RoomState, room_action::Change,
+    },
     ids::{Generation, NodeId, RoomName},
     time::Time,
 };
@@ -16,6 +21,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 const LINGER: Duration = Duration::from_secs(10);
 /// Stream names whose generations are remembered. Then the oldest is forgotten.
 const MAX_NAMES: usize = 1_024;
+/// The same for recordings that were stopped.
+const MAX_STOPPED: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Room {
@@ -35,6 +42,8 @@ pub(super) struct Room {
     edges: BTreeMap<String, (Registration, Option<Time>)>,
     /// The actions that registries have listed, by ID.
     actions: BTreeMap<String, RoomAction>,
+    /// The recordings whose stops this edge has seen. IDs sort by age.
+    stopped: BTreeSet<String>,
     history: BTreeMap<String, History>,
     /// `settings` are in use, and no longer marked as partial.
     is_shown: bool,
@@ -316,7 +325,32 @@ impl Room {
             .chain([self.since + PATIENCE])
     }
 
-    pub fn overlay(&self, cx: &Context, name: &RoomName, sent: Option<&RoomState>) -> Overlay {
+    /// The oldest first. Each node drops a recorded action in its own time, so the start of a recording can outlast its
+    /// stop. It is then left out.
+    fn actions(&mut self, cx: &Context, name: &RoomName) -> Vec<RoomAction> {
+        let own = cx
+            .actions
+            .of(name)
+            .filter(|action| !self.actions.contains_key(&action.id));
+        let mut actions = Vec::from_iter(self.actions.values().chain(own).cloned());
+        let stops = BTreeSet::from_iter(actions.iter().filter_map(|it| match &it.change {
+            Some(Change::StopRecording(id)) => Some(id.clone()),
+            _ => None,
+        }));
+        actions.retain(|it| match &it.change {
+            Some(Change::StartRecording(id)) => stops.contains(id) || !self.stopped.contains(id),
+            _ => true,
+        });
+        self.stopped.extend(stops);
+        while self.stopped.len() > MAX_STOPPED {
+            self.stopped.pop_first();
+        }
+        actions.sort_by(|a, b| (a.at_ms, &a.id).cmp(&(b.at_ms, &b.id)));
+        actions
+    }
+
+    pub fn overlay(&mut self, cx: &Context, name: &RoomName, sent: Option<&RoomState>) -> Overlay {
+        let actions = self.actions(cx, name);
         let is_outdated = !cx.contact.is_steady(cx.now.time);
         let mut streams = Vec::from_iter(
             self.streams()
@@ -335,12 +369,6 @@ impl Room {
                     || known.ended == it.generation
                     || it.origin.parse().is_ok_and(|edge| cx.is_domestic(&edge))
             });
-        let own = cx
-            .actions
-            .of(name)
-            .filter(|action| !self.actions.contains_key(&action.id));
-        let mut actions = Vec::from_iter(self.actions.values().chain(own).cloned());
-        actions.sort_by(|a, b| (a.at_ms, &a.id).cmp(&(b.at_ms, &b.id)));
         Overlay {
             settings: self
                 .settings
