@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:https";
-import { SERVER } from "./network.mjs";
+import { SERVER, setDirectBorder } from "./network.mjs";
 
 const TLS_PORT = 9444;
 const PAGE = `<!doctype html><video class="front" autoplay width="320"></video><script>
@@ -29,6 +29,7 @@ export async function start({ cert, key }, undo) {
   return {
     tlsPort: TLS_PORT,
     url: () => `https://${SERVER}:${TLS_PORT}/`,
+    setBorder: setDirectBorder,
     prepare() {},
     publish(page) { teacher = page; },
     async listen(student) {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { Backbone, within } from "../../web/client/test/backbone.mjs";
 import { click } from "../../web/client/test/classroom-page.mjs";
 import { tokenOf } from "../../web/client/test/tokens.mjs";
-import { SERVER } from "./network.mjs";
+import { linkOptions, SERVER } from "./network.mjs";
 
 const TLS_PORTS = { hk: 443, sg: 8443 };
 const urlOf = (region) => new URL(`https://${SERVER}:${TLS_PORTS[region]}`).origin;
@@ -34,6 +34,8 @@ export async function start({ cert, key }, undo) {
       return `${urlOf(region)}/classroom/${room}?token=${token}${via === "plain" ? "" : `&via=${via}`}`;
     },
     ingest: async (room, region = "hk") => `${backbone.edge(region).rtmp}/live/${room}/teacher?token=${await tokenOf(backbone, "ms-li", undefined, { room })}`,
+    setBorder: (border) => backbone.longspan("lab", "link", "degrade", "hk", "sg", ...linkOptions(border)),
+    removeBorder: () => backbone.longspan("lab", "link", "restore", "hk", "sg"),
     prepare: (teacher) => click(teacher, "#teach"),
     publish: (teacher) => click(teacher, "#go"),
     listen: (student) => student.eval(`document.getElementById("unmute").click()`),

@@ -40,9 +40,12 @@ function parseOptions() {
   if (values.starts !== null && (peer || values.side !== "student")) throw new Error("--starts needs --server longspan and --side student");
   if (values.starts === null && parsed.values.edge) throw new Error("--edge needs --starts");
   if (values.source in ENCODERS && (peer || values.side !== "student")) throw new Error(`--source ${values.source} needs --server longspan and --side student`);
+  if (parsed.positionals.includes("border") && (servers.includes("janus") || values.starts !== null || values.rtt !== null)) {
+    throw new Error("the profile border cannot be used with --server janus, --starts or --rtt");
+  }
   return {
     source: choose("source", [values.source], ["camera", ...Object.keys(ENCODERS)])[0],
-    profiles: choose("profile", parsed.positionals.length ? parsed.positionals : profiles, profiles),
+    profiles: choose("profile", parsed.positionals.length ? parsed.positionals : profiles.filter((name) => name !== "border"), profiles),
     servers: choose("server", servers, Object.keys(SERVERS)),
     sides: choose("side", values.side.split(","), ["student", "teacher", "both"]),
     vias: choose("transport", vias, ["plain", "webrtc", "mp4", "hls"]),

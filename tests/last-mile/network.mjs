@@ -18,6 +18,7 @@ export const PROFILES = {
   widen: { kbps: [500], widensTo: 10_000 },
   "address-change": { changesAddress: true },
   "tls-only": { isTlsOnly: true },
+  border: { border: { rtt: 200, loss: 15, burst: 4 } },
 };
 const DEFAULT_RTT_MS = 40;
 /** How long each rate of a swinging link lasts. */
@@ -45,8 +46,14 @@ const ip = (host, commands) => run([...on(host), "ip", "-batch", "-"], `${comman
 const nft = (host, rules) => run([...on(host), "nft", "-f", "-"], `${rules}\n`);
 const chain = (hook, priority, rules) => `table ip last_mile { chain ${hook} { type filter hook ${hook} priority ${priority}; ${rules}; }; }`;
 
-function degrade(host, { rtt = DEFAULT_RTT_MS, loss, peer = "server" }, kbps, ...more) {
-  run([...LAB, "link", "degrade", peer, host, ...more, "--delay", `${rtt / 2}ms`, ...(loss ? ["--loss", `${loss}%`, "--burst", "1"] : []), ...(kbps ? ["--rate", String(kbps / 1_000)] : [])]);
+/** The options of `lab link degrade` for a link's delay and packet loss. */
+export const linkOptions = ({ rtt = DEFAULT_RTT_MS, loss, burst = 1 }) => ["--delay", `${rtt / 2}ms`, ...(loss ? ["--loss", `${loss}%`, "--burst", String(burst)] : [])];
+
+/** Puts a border between the two browsers, with the delay of both users' links to their edges. */
+export const setDirectBorder = (border) => degrade("student", { ...border, rtt: border.rtt + 2 * DEFAULT_RTT_MS, peer: "teacher" });
+
+function degrade(host, { peer = "server", ...link }, kbps, ...more) {
+  run([...LAB, "link", "degrade", peer, host, ...more, ...linkOptions(link), ...(kbps ? ["--rate", String(kbps / 1_000)] : [])]);
 }
 
 /** Browsers gather ICE candidates only on the interface of the default route. */

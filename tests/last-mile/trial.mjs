@@ -27,7 +27,13 @@ const FREEZE_MS = 500;
 export async function trial({ server, speech, video, room, profile, side, via, seconds }) {
   const hosts = side === "both" ? ["teacher", "student"] : [side];
   const undo = [applyProfile(profile, hosts, server.tlsPort)];
+  const teacherRegion = profile.border ? "sg" : "hk";
   try {
+    if (profile.border) {
+      // Packet loss begins later, so that a slow handshake does not decide the trial.
+      server.setBorder({ rtt: profile.border.rtt });
+      undo.push(() => server.removeBorder?.());
+    }
     const [teacher, student] = [video ? null : await openBrowser("teacher", undo), await openBrowser("student", undo)];
     const listen = async () => {
       await load(student, await server.url("student", room, via));
@@ -40,12 +46,12 @@ export async function trial({ server, speech, video, room, profile, side, via, s
     let speechBegan;
     const publish = async () => {
       if (teacher) await server.publish(teacher);
-      else speechBegan = await startEncoder(video, speech.wav, await server.ingest(room), undo);
+      else speechBegan = await startEncoder(video, speech.wav, await server.ingest(room, teacherRegion), undo);
       return Date.now();
     };
 
     if (teacher) {
-      await load(teacher, await server.url("teacher", room, via));
+      await load(teacher, await server.url("teacher", room, via, teacherRegion));
       speechBegan = await teacher.eval(`speak("${speech.wav.toString("base64")}")`);
       await server.prepare(teacher);
     }
@@ -58,7 +64,8 @@ export async function trial({ server, speech, video, room, profile, side, via, s
     while (!firstAudio && Date.now() < joined + FIRST_AUDIO_MS) firstAudio = await sleep(100).then(() => student.eval("recording.firstAudio"));
     if (!firstAudio) return { heard: 0, concealed: null, longestGap: null, frozen: 1, delay: null, firstAudio: null, heights: [] };
 
-    const from = firstAudio + SETTLE_MS;
+    if (profile.border) await sleep(SETTLE_MS).then(() => server.setBorder(profile.border));
+    const from = (profile.border ? Date.now() : firstAudio) + SETTLE_MS;
     const to = from + seconds * 1_000;
     if (profile.trace) undo.push(followTrace(profile, hosts, from));
     if (profile.changesAddress) await sleep(from + (to - from) / 4 - Date.now()).then(() => hosts.forEach(changeAddress));
