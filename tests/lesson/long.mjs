@@ -1,4 +1,4 @@
-// The content of a 90-minute lesson, through the teacher's page at an RTT of 300 ms: the figures of docs/benchmarks.md, "A long lesson".
+// The content of a 90-minute lesson, through the teacher's page at an RTT of 300 ms (docs/contributor/benchmarks.md).
 //
 //   [STROKES=10000 PAGES=60] dev/browser-tests tests/lesson/long.mjs
 
