@@ -81,6 +81,7 @@ impl Computation {
 
     /// Computes the tables.
     pub fn run(&mut self) -> &Routed {
+        self.tables.prune();
         let before = self.before.take();
         let mut known = std::mem::take(&mut self.search.selections);
         known.retain(|_, it| !self.changed_classes.contains(&it.class));

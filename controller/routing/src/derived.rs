@@ -1,6 +1,6 @@
 //! The paths of edges in a large backbone: the link from one of the edge's relays, then a path of that relay.
 //!
-//! They take no search and no state per destination. An edge's path may have one hop more than that of a relay.
+//! They take no search. An edge's path may have one hop more than that of a relay.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,12 +10,14 @@ use longspan_topology::{
     policy::{Classes, MAX_CLASSES, Media, Mode},
     routes::{Extra, Hop, Path},
 };
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
 
 use super::{
     Table,
     mesh::Mesh,
     selection::DEARER_BACKUP_US,
-    table::{self, is_clearly_different},
+    table::{self, Paths, is_clearly_different},
 };
 
 /// The link to an edge from one of its relays.
@@ -33,7 +35,12 @@ pub(super) struct Uplink {
 pub(super) struct Tables {
     pub computed: BTreeMap<NodeId, Arc<Table>>,
     pub uplinks: BTreeMap<NodeId, Arc<[Uplink]>>,
+    shared: Arc<Mutex<SharedHops>>,
 }
+
+/// The hops of derived paths, by the first one and the others. The leader keeps every edge's table, and the edges of one relay have
+/// mostly the same paths.
+type SharedHops = FxHashMap<(Hop, Option<Arc<[Hop]>>), Arc<[Hop]>>;
 
 impl Tables {
     /// Takes the usable links from a relay to an edge. Returns whether the edge's paths may change.
@@ -101,8 +108,8 @@ impl Tables {
     }
 
     /// An edge's table with the paths to these relays; none: its paths are not derived, or it has not reported yet.
-    pub fn derive(
-        &self,
+    pub fn derive<'a>(
+        &'a self,
         (mesh, classes): (&Mesh, &Classes),
         edge: &NodeId,
         relays: &[NodeId],
@@ -111,63 +118,113 @@ impl Tables {
         let of_video = classes.iter().map(|(number, _)| number);
         let of_audio = classes.iter().filter(|_| mesh.is_priced);
         let numbers = of_video.chain(of_audio.map(|(number, _)| Extra::Audio.of(number)));
+        // None: the relay was removed since the last computation.
+        let mut transits = FxHashMap::default();
+        let mut transit = |hop: &'a Hop| {
+            *transits.entry(&hop.node).or_insert_with(|| {
+                let number = mesh.graph.number(&hop.node)?;
+                (self.computed.contains_key(&hop.node)).then(|| mesh.graph.node(number).transit)
+            })
+        };
         let of_class = |number: u8| {
             let class = classes.get(number % MAX_CLASSES as u8);
             let is_allowed = |uplink: &&Uplink| {
                 let relay = mesh.graph.number(&uplink.hop.node).zip(class);
                 relay.is_some_and(|(relay, class)| class.allows(mesh.graph.node(relay)))
             };
-            let uplinks: Vec<&Uplink> = uplinks.iter().filter(is_allowed).collect();
-            let paths = |to: &NodeId| Some((to.clone(), self.paths(mesh, &uplinks, number, to)?));
+            let onward = |relay| self.computed.get(relay)?.paths_of_class(number);
+            let uplinks = uplinks.iter().filter(is_allowed);
+            let uplinks = Vec::from_iter(uplinks.map(|it| (it, onward(&it.hop.node))));
+            let paths = |to: &NodeId| {
+                let paths = self.paths(mesh.is_priced, &uplinks, &mut transit, to)?;
+                Some((to.clone(), paths))
+            };
             (number, relays.iter().filter_map(paths).collect())
         };
         Some(mesh.table_with(edge, numbers.map(of_class).collect()))
     }
 
+    /// Drops the shared hops that no table has any longer.
+    pub fn prune(&self) {
+        let mut shared = self.shared.lock();
+        shared.retain(|_, hops| Arc::strong_count(hops) > 1);
+    }
+
     /// The best path, and the one that shares the fewest relays with it.
-    fn paths(&self, mesh: &Mesh, uplinks: &[&Uplink], class: u8, to: &NodeId) -> Option<Vec<Path>> {
-        // None: the relay was removed since the last computation.
-        let transit = |hop: &Hop| {
-            let number = mesh.graph.number(&hop.node)?;
-            (self.computed.contains_key(&hop.node)).then(|| mesh.graph.node(number).transit)
-        };
+    fn paths<'a>(
+        &self,
+        is_priced: bool,
+        uplinks: &[(&'a Uplink, Option<&'a Paths>)],
+        transit: &mut impl FnMut(&'a Hop) -> Option<Transit>,
+        to: &NodeId,
+    ) -> Option<Vec<Path>> {
         let mut candidates = Vec::new();
-        for uplink in uplinks {
-            let table = self.computed.get(&uplink.hop.node);
-            let onward = table.and_then(|it| it.paths_of_class(class)?.get(to));
-            let onward = onward.into_iter().flatten();
-            let direct = (uplink.hop.node == *to).then_some((&[][..], 0));
-            for (hops, cost_us) in onward.map(|it| (&*it.hops, it.cost_us)).chain(direct) {
-                let hops: Arc<[Hop]> = [&uplink.hop].into_iter().chain(hops).cloned().collect();
-                let Some(mut crossed) = hops.iter().map(transit).collect::<Option<Vec<_>>>() else {
-                    continue;
-                };
-                crossed.pop();
-                let worst = crossed.into_iter().max().unwrap_or_default();
-                // With prices, a relay's path was not chosen for its latency.
-                let rank = (
-                    worst,
-                    uplink.is_overloaded,
-                    mesh.is_priced && uplink.is_standby,
-                );
-                let cost_us = uplink.cost_us + cost_us;
-                if worst != Transit::Closed {
-                    candidates.push((rank, Path { hops, cost_us }));
+        for &(uplink, paths) in uplinks {
+            let onward = paths.and_then(|it| it.get(to)).into_iter().flatten();
+            for onward in onward
+                .map(Some)
+                .chain((uplink.hop.node == *to).then_some(None))
+            {
+                let path = Candidate { uplink, onward };
+                // The destination is not crossed.
+                let crossed = path
+                    .hops()
+                    .try_fold([Transit::default(); 2], |[worst, last], hop| {
+                        Some([worst.max(last), transit(hop)?])
+                    });
+                if let Some([worst, _]) = crossed.filter(|[worst, _]| *worst != Transit::Closed) {
+                    // With prices, a relay's path was not chosen for its latency.
+                    let rank = (worst, uplink.is_overloaded, is_priced && uplink.is_standby);
+                    candidates.push((rank, path));
                 }
             }
         }
-        candidates.sort_by_key(|(rank, path)| (*rank, path.cost_us));
+        candidates.sort_by_key(|(rank, path)| (*rank, path.cost_us()));
         let ((rank, primary), others) = candidates.split_first()?;
-        let is_shared = |hop: &&Hop| primary.hops.iter().any(|it| it.node == hop.node);
-        let shared = |path: &Path| path.hops.iter().filter(is_shared).count();
+        let is_shared = |hop: &&Hop| primary.hops().any(|it| it.node == hop.node);
         let backup = others
             .iter()
-            .min_by_key(|(rank, path)| (rank.0, shared(path)));
+            .min_by_key(|(rank, path)| (rank.0, path.hops().filter(is_shared).count()));
         // Nodes order paths by cost.
-        let backup = backup.map(|(own, path)| Path {
-            hops: path.hops.clone(),
-            cost_us: (path.cost_us).max(primary.cost_us + u64::from(own > rank) * DEARER_BACKUP_US),
+        let backup = backup.map(|(own, path)| {
+            self.path(
+                path,
+                primary.cost_us() + u64::from(own > rank) * DEARER_BACKUP_US,
+            )
         });
-        Some([primary.clone()].into_iter().chain(backup).collect())
+        Some([self.path(primary, 0)].into_iter().chain(backup).collect())
+    }
+
+    fn path(&self, chosen: &Candidate, least_cost_us: u64) -> Path {
+        let key = (
+            chosen.uplink.hop.clone(),
+            chosen.onward.map(|it| it.hops.clone()),
+        );
+        let mut shared = self.shared.lock();
+        let hops = shared
+            .entry(key)
+            .or_insert_with(|| chosen.hops().cloned().collect());
+        Path {
+            hops: hops.clone(),
+            cost_us: chosen.cost_us().max(least_cost_us),
+        }
+    }
+}
+
+/// A possible path of an edge.
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    uplink: &'a Uplink,
+    /// None: the uplink's relay is the destination.
+    onward: Option<&'a Path>,
+}
+
+impl<'a> Candidate<'a> {
+    fn hops(self) -> impl Iterator<Item = &'a Hop> {
+        std::iter::once(&self.uplink.hop).chain(self.onward.map_or(&[][..], |it| &it.hops))
+    }
+
+    fn cost_us(self) -> u64 {
+        self.uplink.cost_us + self.onward.map_or(0, |it| it.cost_us)
     }
 }

@@ -40,6 +40,24 @@ fn paths_lead_over_the_best_relay_and_backups_over_the_standby() {
 }
 
 #[test]
+fn tables_share_their_hops_for_as_long_as_one_has_them() {
+    use std::sync::Arc;
+
+    let mut world = with_edge();
+    let hops = |world: &World| {
+        let table = world.router.derived_table(&node("e-1"), &[node("d")]);
+        table.unwrap().paths[&node("d")][0].hops.clone()
+    };
+    let held = hops(&world);
+    world.wait(10_000).report("e-1: a 1, c 2 down").compute();
+    assert!(Arc::ptr_eq(&held, &hops(&world)));
+    let dropped = Arc::downgrade(&held);
+    drop(held);
+    world.wait(10_000).report("e-1: a 1 down, c 2").compute();
+    assert!(dropped.upgrade().is_none());
+}
+
+#[test]
 fn an_edge_is_due_when_the_table_or_the_link_of_one_of_its_relays_changes() {
     let mut world = with_edge();
     assert!(!world.wait(1_000).report("c: a 15, d 15, e-1 2").is_due());
