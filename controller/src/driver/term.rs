@@ -20,7 +20,7 @@ use longspan_task::essential;
 use tokio::{
     sync::{Semaphore, oneshot},
     task::JoinSet,
-    time::{Instant, sleep_until},
+    time::{Instant, MissedTickBehavior, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +40,8 @@ use longspan_store::{Error, LeaseId, Revision, Store, Txn, Watch};
 /// Calls on the store at once; further ones wait. etcd commits some hundreds together.
 // limit: calls to the store at once | backbone: none | Further ones wait
 const MAX_CALLS: usize = 128;
+/// A timeout waits for queued inputs, which may make it needless. But a busy leader must still send routes and snapshots.
+const TIMEOUT_DEFERRAL: Duration = Duration::from_millis(250);
 /// How often gauges are set.
 const GAUGES_EVERY: Duration = Duration::from_secs(1);
 
@@ -190,10 +192,21 @@ impl Term<'_> {
 
     async fn run(&mut self, shutdown: &CancellationToken) {
         let mut gauges = tokio::time::interval(GAUGES_EVERY);
+        gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut due_since = None;
         loop {
             self.carry_out_outputs();
             let timeout = self.state.poll_timeout();
             let timeout = timeout.map(|at| self.started + at.saturating_since(Time::ZERO));
+            let now = Instant::now();
+            due_since = timeout.filter(|at| *at <= now).and(due_since.or(Some(now)));
+            if due_since
+                .take_if(|since| *since + TIMEOUT_DEFERRAL <= now)
+                .is_some()
+            {
+                self.state.handle_timeout(self.now());
+                continue;
+            }
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
@@ -216,6 +229,10 @@ impl Term<'_> {
                     // The runtime stops.
                     Err(_) => return,
                 },
+                _ = gauges.tick() => {
+                    self.set_gauges();
+                    self.queries.retain(|_, (_, reply)| !reply.is_closed());
+                }
                 why = self.leader.restored() => self.recover(&why),
                 Some(Ok((call, result))) = self.calls.join_next() => self.replied(call, result),
                 Some(Ok(results)) = self.committing.join_next() => for (call, result) in results {
@@ -251,12 +268,8 @@ impl Term<'_> {
                     None => return,
                 },
                 () = optional(timeout.map(sleep_until)) => {
-                    let now = self.now();
-                    self.state.handle_timeout(now);
-                }
-                _ = gauges.tick() => {
-                    self.set_gauges();
-                    self.queries.retain(|_, (_, reply)| !reply.is_closed());
+                    due_since = None;
+                    self.state.handle_timeout(self.now());
                 }
             }
         }

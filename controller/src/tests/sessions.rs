@@ -1,3 +1,4 @@
+use longspan_platform::backbone::Request;
 use longspan_proto::control::{self, ReleaseRequest, Role, from_node::Message as FromNodeMessage};
 use longspan_tests::within;
 use tonic::Code;
@@ -33,6 +34,25 @@ async fn nodes_join_and_receive_the_directory() {
         topology["routes"]["bj-relay-1"]["hk-relay-1"],
         serde_json::json!(["hk-relay-1"])
     );
+}
+
+#[tokio::test]
+async fn a_leader_whose_inbox_is_never_empty_still_sends_routes() {
+    /// Each request queues the next one.
+    fn keep_busy(inbox: tokio::sync::mpsc::Sender<crate::driver::Message>) {
+        let same = inbox.clone();
+        let request = Request::Inspect(Box::new(move |_| keep_busy(same)));
+        assert!(inbox.try_send(request.into()).is_ok());
+    }
+
+    let controller = Running::embedded().await;
+    let mut a = Node::relay(&controller.grpc, "bj-relay").await;
+    let b = Node::relay(&controller.grpc, "hk-relay").await;
+    keep_busy(controller.handle.messages.clone());
+    a.links(&[("hk-relay", 40)]).await;
+    b.links(&[("bj-relay", 40)]).await;
+    let routed = a.until(|a| a.path("hk-relay") == ["hk-relay"]);
+    within("a has a path", routed).await.unwrap();
 }
 
 #[tokio::test]
