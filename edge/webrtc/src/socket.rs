@@ -15,8 +15,10 @@ use super::tcp::TcpSender;
 /// lost.
 const KERNEL_BUFFER: usize = 4 << 20;
 
-/// The most bytes that one read returns, of several datagrams.
-pub(super) const READ_SIZE: usize = 64 * 1024;
+/// One read returns up to so many messages, each with datagrams of one sender and at most so many bytes.
+const MESSAGES: usize = 16;
+const MESSAGE_SIZE: usize = 64 * 1024;
+pub(super) const READ_SIZE: usize = MESSAGES * MESSAGE_SIZE;
 
 /// A datagram that has come.
 #[derive(Debug)]
@@ -78,23 +80,26 @@ impl Socket {
 
     /// Waits for datagrams. `buffer` has [`READ_SIZE`] bytes. Cancel-safe.
     pub(super) async fn receive(&self, buffer: &mut [u8]) -> io::Result<Vec<Datagram>> {
-        let mut meta = [RecvMeta::default()];
+        let mut metas = [RecvMeta::default(); MESSAGES];
         let read = || {
-            let mut buffers = [IoSliceMut::new(buffer)];
+            let mut parts = buffer.chunks_mut(MESSAGE_SIZE);
+            let mut buffers =
+                [(); MESSAGES].map(|()| IoSliceMut::new(parts.next().unwrap_or_default()));
             self.state
-                .recv(UdpSockRef::from(&self.socket), &mut buffers, &mut meta)
+                .recv(UdpSockRef::from(&self.socket), &mut buffers, &mut metas)
         };
-        self.socket.async_io(Interest::READABLE, read).await?;
-        let [meta] = meta;
-        let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
-        Ok(datagrams
-            .map(|bytes| Datagram {
+        let count = self.socket.async_io(Interest::READABLE, read).await?;
+        let messages = metas[..count].iter().zip(buffer.chunks(MESSAGE_SIZE));
+        let datagrams = messages.flat_map(|(meta, message)| {
+            let datagrams = message[..meta.len].chunks(meta.stride.max(1));
+            datagrams.map(|bytes| Datagram {
                 from: canonical(meta.addr),
                 to: meta.dst_ip.map(|ip| ip.to_canonical()),
                 bytes: bytes.to_vec(),
                 tcp: None,
             })
-            .collect())
+        });
+        Ok(datagrams.collect())
     }
 
     /// Waits while the kernel's buffer is full. Other errors lose the datagrams, as the network may.
@@ -183,6 +188,30 @@ mod tests {
             let received = timeout(Duration::from_secs(30), client.recv(&mut [0; 2])).await;
             assert_eq!(received.unwrap().unwrap(), 1);
         }
+    }
+
+    #[tokio::test]
+    async fn the_datagrams_of_one_read_keep_their_senders() {
+        let server = Socket::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let (mut sent, mut received) = (Vec::new(), Vec::new());
+        for number in 1..=MESSAGES + 1 {
+            let client = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+            let bytes = vec![number as u8; number];
+            client.send_to(&bytes, server.address()).unwrap();
+            sent.push((bytes, client.local_addr().unwrap()));
+        }
+        let mut buffer = vec![0; READ_SIZE];
+        while received.len() < sent.len() {
+            let read = timeout(Duration::from_secs(30), server.receive(&mut buffer)).await;
+            received.extend(
+                read.unwrap()
+                    .unwrap()
+                    .into_iter()
+                    .map(|it| (it.bytes, it.from)),
+            );
+        }
+        received.sort();
+        assert_eq!(received, sent);
     }
 
     #[tokio::test]

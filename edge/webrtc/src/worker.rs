@@ -1,17 +1,16 @@
 //! Runs sessions: takes in what has come, sends each frame to all its viewers, then everything to the network.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
+    pin::pin,
     sync::{Arc, Once},
     time::{Duration, Instant},
 };
 
-use longspan_rooms::{
-    clock::sleep_until_some,
-    metrics::{Meter, rejected},
-};
-use tokio::sync::mpsc;
+use longspan_rooms::metrics::{Meter, rejected};
+use rustc_hash::FxHashMap;
+use tokio::{sync::mpsc, time::sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
@@ -102,8 +101,8 @@ pub(super) enum Side {
 pub(super) struct Worker {
     socket: Arc<Socket>,
     routes: Arc<Routes>,
-    sessions: HashMap<SessionId, Running>,
-    feeds: HashMap<FeedId, Feed>,
+    sessions: FxHashMap<SessionId, Box<Running>>,
+    feeds: FxHashMap<FeedId, Feed>,
     timeouts: BTreeSet<(Instant, SessionId)>,
     frames: Frames,
     outbox: Outbox,
@@ -191,8 +190,8 @@ impl Worker {
             outbox: Outbox::new(socket.max_burst()),
             socket,
             routes,
-            sessions: HashMap::new(),
-            feeds: HashMap::new(),
+            sessions: FxHashMap::default(),
+            feeds: FxHashMap::default(),
             timeouts: BTreeSet::new(),
             frames,
         }
@@ -207,16 +206,21 @@ impl Worker {
     ) {
         let (frames, mut new_frames) = mpsc::channel(MAX_FRAMES);
         let mut worker = Worker::new(socket, routes, frames);
+        let (mut timer, mut stopped) = (pin!(sleep(Duration::ZERO)), pin!(stop.cancelled()));
         loop {
-            let timeout = worker.timeouts.first().map(|(at, _)| *at);
+            // Registering a timer can cost a system call that wakes another thread, so one that is early enough stays.
+            let timeout = worker.timeouts.first().map(|(at, _)| (*at).into());
+            if let Some(at) = timeout.filter(|at| timer.is_elapsed() || *at < timer.deadline()) {
+                timer.as_mut().reset(at);
+            }
             tokio::select! {
                 command = commands.recv() => match command {
                     Some(command) => worker.command(command),
                     None => break,
                 },
                 Some((feed, frame)) = new_frames.recv() => worker.frame(feed, &frame).await,
-                () = sleep_until_some(timeout.map(Into::into)) => {}
-                () = stop.cancelled() => break,
+                () = &mut timer, if timeout.is_some() => {}
+                () = &mut stopped => break,
             }
             for _ in 0..BATCH {
                 match (commands.try_recv(), new_frames.try_recv()) {
@@ -290,7 +294,7 @@ impl Worker {
             _guard: entry.guard,
         };
         self.timeouts.insert((now, id));
-        self.sessions.insert(id, running);
+        self.sessions.insert(id, Box::new(running));
     }
 
     fn attach(&mut self, id: SessionId, stream: StreamId, attachment: Attachment, now: Instant) {

@@ -70,7 +70,7 @@ pub fn units(mut left: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// What stands before the next start code, and what after it.
 fn next_start(data: &[u8]) -> Option<(&[u8], &[u8])> {
-    let at = data.windows(3).position(|three| three == [0, 0, 1])?;
+    let at = memchr::memmem::find(data, &[0, 0, 1])?;
     Some((&data[..at], &data[at + 3..]))
 }
 
