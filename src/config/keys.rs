@@ -288,6 +288,7 @@ pub const KEYS: &[Key] = &[
     key("limits.rtmp_connections", Kind::Number, EDGE, "Maximum number of RTMP and RTMPS connections; further ones are closed").or("5000"),
     key("limits.webrtc_connecting", Kind::Number, EDGE, "Maximum number of WebRTC sessions whose clients have not connected yet").or("1000"),
     key("limits.webrtc_audience_cpu_percent", Kind::Number, EDGE, "CPU use of this edge from which students who open the classroom page get live MP4 instead of WebRTC, which takes more CPU; 0: always MP4").or("50"),
+    key("limits.voices", Kind::Number, EDGE, "How many of this edge's microphones WebRTC listeners hear at once in a room of more than 12 streams; 0: all, with their noise").or("4"),
     key("limits.turn_allocations", Kind::Number, EDGE, "Maximum number of allocations of the edge's TURN server; 0 disables it").or("5000"),
     key("limits.turn_allocations_per_user", Kind::Number, EDGE, "Maximum number of those for one identity in a room; a browser needs one for each WebRTC session and network interface").or("64"),
     key("limits.member_rate", Kind::Number, EDGE, "Messages per second that one member may publish").or("50"),

@@ -43,6 +43,7 @@ fn set(limits: &mut Limits, name: &str, value: f64) -> Outcome {
         "rtmp_connections" => limits.rtmp_connections = count()? as usize,
         "webrtc_connecting" => limits.webrtc_connecting = count()? as usize,
         "webrtc_audience_cpu_percent" => limits.streams.webrtc_audience_cpu_percent = count()?,
+        "voices" => limits.streams.voices = count()? as usize,
         "turn_allocations" => limits.turn.allocations = count()? as usize,
         "turn_allocations_per_user" => limits.turn.per_user = count()? as usize,
         "member_rate" => limits.messages.member.rate = count()?,

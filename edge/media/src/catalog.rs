@@ -104,6 +104,9 @@ pub struct Catalog {
     /// and edges of earlier releases, never see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opus: Option<OpusTrack>,
+    /// There is a track with that Opus only while it is [among the loudest](crate::voices) of its room.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_voice: bool,
     /// What else the publisher sends: other languages, cameras, qualities. A viewer may choose one in place of the
     /// track of its kind. Outside `tracks`, which has what everybody plays who chooses nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -276,6 +279,7 @@ impl Default for Catalog {
             is_encrypted: false,
             encoder: None,
             opus: None,
+            has_voice: false,
             renditions: Vec::new(),
         }
     }

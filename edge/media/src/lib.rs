@@ -39,6 +39,7 @@ mod track_queue;
 mod transcoded;
 pub mod video;
 mod video_hold;
+pub mod voices;
 
 pub use adts::Adts;
 pub use catalog::{

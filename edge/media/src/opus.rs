@@ -14,6 +14,14 @@ pub(crate) const SILENCE: Bytes = Bytes::from_static(&[0xf8, 0xff, 0xfe]);
 /// The samples of [`SILENCE`], and of the packets that browsers send.
 pub(crate) const FRAME_SAMPLES: u32 = 960;
 
+/// The same in µs.
+pub(crate) const FRAME_MICROS: u64 = 20_000;
+
+/// Whether a packet has no content. With DTX it begins or continues a pause (RFC 7587 §3.1.3).
+pub fn is_pause(packet: &[u8]) -> bool {
+    packet.len() <= 2
+}
+
 /// The catalog with the publisher's Opus in place of the AAC that is transcoded from it, if there is any.
 pub fn without_transcoding(catalog: &Catalog) -> Catalog {
     let mut own = catalog.clone();

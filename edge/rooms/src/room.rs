@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use longspan_access::auth::Denied;
 use longspan_clock::unix_ms;
-use longspan_media::VideoCodec;
+use longspan_media::{VideoCodec, voices::Speakers};
 use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, RoomName, Stream},
@@ -48,6 +48,8 @@ pub struct Room {
     pub transcoded_ms: AtomicU64,
     /// Each job that records it holds a clone.
     pub recorders: Arc<()>,
+    /// The loudest of its microphones at this edge.
+    pub speakers: Mutex<Speakers>,
     /// Both in bit/s, between the last two sweeps.
     pub(crate) bps: AtomicU64,
     pub(crate) roster: Mutex<Roster>,
@@ -132,6 +134,7 @@ impl Room {
             received: AtomicU64::new(0),
             transcoded_ms: AtomicU64::new(0),
             recorders: Arc::default(),
+            speakers: Mutex::default(),
             bps: AtomicU64::new(0),
             roster: Mutex::default(),
             is_large: AtomicBool::new(false),

@@ -21,6 +21,8 @@ pub struct Limits {
     pub transcodes: usize,
     /// The CPU use from which new viewers of the classroom page get live MP4 instead of WebRTC.
     pub webrtc_audience_cpu_percent: u32,
+    /// How many microphones of a large room are heard at once over WebRTC. 0: all.
+    pub voices: usize,
     /// The buffer that the viewers of a stream share, for each format in use.
     pub ring: ring::Limits,
     /// A frame older than this is dropped by the backbone instead of delivered.
@@ -61,6 +63,8 @@ impl Default for Limits {
             transcodes: 16 * available_parallelism().map_or(1, NonZero::get),
             // limit: CPU use for an audience over WebRTC, in percent | node: none | New viewers of the classroom page get live MP4 (`limits.webrtc_audience_cpu_percent`)
             webrtc_audience_cpu_percent: 50,
+            // limit: voices of a large room at one edge | room | WebRTC listeners hear the loudest (`limits.voices`)
+            voices: 4,
             ring: ring::Limits::default(),
             // In a lecture a late frame is better than none, until the next group is of more use.
             budget: Duration::from_secs(4),

@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use longspan_media::{
     Catalog, Kind, Profile, Sample, Timeline, TrackEvent, TrackInfo, VideoCodec, VideoConfig,
-    black_frame,
+    black_frame, opus,
 };
 use longspan_proto::ids::Track;
 
@@ -117,6 +117,11 @@ pub struct RtcFrame {
 }
 
 impl RtcFrame {
+    /// Whether it is audio without content.
+    pub(crate) fn is_pause(&self) -> bool {
+        self.kind == Kind::Audio && self.payloads.iter().all(|it| opus::is_pause(it))
+    }
+
     /// Of all payloads, in bytes.
     pub fn size(&self) -> usize {
         self.payloads.iter().map(|it| it.len()).sum()

@@ -195,11 +195,8 @@ pub(super) fn accept(
 
 /// The connection of a [`Peer`](crate::Peer), before any offer.
 pub(super) fn unnegotiated(credentials: IceCreds, candidates: &[Candidate], now: Instant) -> Rtc {
-    let mut extensions = extensions();
-    extensions.set(7, Extension::AudioLevel);
     let config = config(Direction::Peer, credentials, true)
         .enable_vp8(true)
-        .set_extension_map(extensions)
         .set_sctp_max_buffered_amount(SEND_BUFFER);
     build(config, candidates, now)
 }
@@ -403,6 +400,7 @@ fn extensions() -> ExtensionMap {
         Extension::RtpStreamId,
         Extension::RepairedRtpStreamId,
         Extension::PlayoutDelay,
+        Extension::AudioLevel,
     ]) {
         extensions.set(id, extension);
     }

@@ -29,6 +29,9 @@ const SMALL: usize = 16_000;
 /// A track without a frame for this long takes nothing of the budget. A static screen has a frame every 2 s.
 const IDLE: Duration = Duration::from_secs(3);
 
+/// So many packets of a pause are always sent, because one may be lost.
+const PAUSE_PACKETS: u8 = 2;
+
 /// Video that has waited or would wait this long for its turn is dropped up to the next key frame.
 const MAX_QUEUED: Duration = Duration::from_millis(700);
 /// The same for a screen, whose key frames can take longer than that.
@@ -52,6 +55,8 @@ pub(super) struct Player {
     /// Added to the frames' times, in µs. It keeps the timestamps of a media section continuous when it is reused.
     offset: Option<i64>,
     audio: AudioSender,
+    /// How many of the last audio packets had no content.
+    pauses: u8,
     position: Option<Position>,
     choice: LayerChoice,
     /// The bit/s at which queued packets leave, while the connection is congested.
@@ -136,6 +141,7 @@ impl Player {
             arrivals: [None; 2],
             offset: None,
             audio: AudioSender::default(),
+            pauses: 0,
             position: None,
             choice: LayerChoice::of_viewer(),
             pace: None,
@@ -166,8 +172,13 @@ impl Player {
         let line = self
             .lines
             .audio
-            .filter(|_| self.is_active(Kind::Audio, now))?;
+            .filter(|_| self.is_active(Kind::Audio, now) && !self.is_silent())?;
         Some((self.ladder.audio, line.red.is_some()))
+    }
+
+    /// Whether the client knows that its audio pauses.
+    pub(super) fn is_silent(&self) -> bool {
+        self.pauses > PAUSE_PACKETS
     }
 
     pub(super) fn demand(&self, now: Instant) -> Demand {
@@ -229,7 +240,13 @@ impl Player {
 
     /// Notes a frame before the budget is divided. Returns whether it is the first of its kind after a pause.
     pub(super) fn observe(&mut self, frame: &RtcFrame, now: Instant) -> bool {
-        let is_new = !self.is_active(frame.kind, now);
+        let mut is_new = !self.is_active(frame.kind, now);
+        if frame.is_pause() {
+            self.pauses = self.pauses.saturating_add(1);
+        } else if frame.kind == Kind::Audio {
+            is_new |= self.is_silent();
+            self.pauses = 0;
+        }
         self.is_view_new |= is_new && frame.kind == Kind::Video;
         self.arrivals[frame.kind as usize] = Some(now);
         self.ladder = frame.ladder;

@@ -48,6 +48,9 @@ const ABSENCE: Duration = Duration::from_secs(20);
 /// checks and receiver reports are at most 7.5 s apart.
 const SILENCE: Duration = Duration::from_secs(8);
 
+/// A client takes 600 ms without packets for a failure. So silent streams send theirs after this long without any audio.
+const AUDIO_GAP: Duration = Duration::from_millis(100);
+
 /// How long a session may have no stream. It counts against no limit meanwhile.
 const EMPTY: Duration = Duration::from_secs(15);
 
@@ -91,6 +94,8 @@ pub(super) struct Session {
     report: Option<(Duration, f32)>,
     /// When the client last sent anything.
     heard: Instant,
+    /// When it was last sent audio.
+    audio_sent: Instant,
     /// The addresses that the client was told, the first one best.
     candidates: Vec<Candidate>,
     /// The client's TCP connections, by its addresses.
@@ -126,6 +131,7 @@ impl Session {
             measurement: Measurement::default(),
             report: None,
             heard: now,
+            audio_sent: now,
             candidates,
             tcp: Vec::new(),
             arrivals: Vec::new(),
@@ -279,7 +285,14 @@ impl Session {
         let Some(player) = player.filter(|_| self.has_connected && is_wanted) else {
             return;
         };
-        if player.observe(frame, now) {
+        let is_new = player.observe(frame, now);
+        if frame.kind == Kind::Audio && player.lines().audio.is_some() {
+            if player.is_silent() && now < self.audio_sent + AUDIO_GAP {
+                return;
+            }
+            self.audio_sent = now;
+        }
+        if is_new {
             self.downlink.invalidate();
         }
         if self.downlink.review(&mut self.rtc, now) {

@@ -113,6 +113,10 @@ struct Class {
     browser: Option<(KeyFrameRequests, Option<u64>)>,
     /// Every other frame is discardable.
     has_temporal_layers: bool,
+    /// The streams from this one on have a packet of a pause every 400 ms in place of their audio.
+    silent_from: usize,
+    /// When such packets arrived.
+    pauses: Vec<u64>,
 }
 
 /// What the client got in some time.
@@ -194,6 +198,8 @@ impl Class {
             frozen: 0,
             browser: (sources.len() == 1 && sources[0].0.1.len() > 1).then(Default::default),
             has_temporal_layers: false,
+            silent_from: usize::MAX,
+            pauses: Vec::new(),
         };
         class.run(4);
         class
@@ -280,6 +286,12 @@ impl Class {
         let key = self.requested_key_frame(now);
         for (id, (source, _)) in self.streams.iter().enumerate() {
             for mut frame in frames(*source, id as u64, self.millis, key, now) {
+                if frame.kind == Kind::Audio && id >= self.silent_from {
+                    if (self.millis + id as u64 * 167) % 400 >= 20 {
+                        continue;
+                    }
+                    frame.payloads = vec![[0xf8].into()];
+                }
                 if self.has_temporal_layers {
                     frame.is_discardable = !frame.key && frame.number % 2 == 1;
                     frame
@@ -339,7 +351,9 @@ impl Class {
                 Output::Event(Event::MediaData(frame)) => {
                     let mut streams = self.streams.iter();
                     let stream = streams.position(|(_, lines)| lines.has(frame.mid)).unwrap();
-                    if frame.params.spec().codec.is_audio() {
+                    if frame.data.len() == 1 {
+                        self.pauses.push(self.millis);
+                    } else if frame.params.spec().codec.is_audio() {
                         let sent = u64::from_be_bytes(frame.data[..8].try_into().unwrap());
                         self.heard.insert((stream, sent));
                     } else {
@@ -661,4 +675,30 @@ fn a_silent_client_gets_no_video_until_it_is_back() {
     class.link.is_uplink_cut = false;
     class.run(12);
     assert!(class.run(4).video[0].0 >= 0.9);
+}
+
+#[test]
+fn silent_microphones_take_nothing_from_video_and_keep_the_session_alive() {
+    let mut sources = vec![((32_000, &[][..]), View::default()); 20];
+    sources[0].0 = SMALL_CAMERA;
+    let mut class = Class::new(&sources, 60);
+    // The headers alone of 20 audio tracks would take more.
+    (class.silent_from, class.link.bitrate) = (1, 500_000);
+    class.run(20);
+    class.pauses.clear();
+    assert!(class.run(10).video[0].0 > 0.8);
+    assert!(class.pauses.is_empty(), "{:?}", class.pauses);
+
+    (class.silent_from, class.link.bitrate) = (0, 100_000_000);
+    class.run(4);
+    assert!((10..45).contains(&class.pauses.len()), "{:?}", class.pauses);
+    assert!(class.pauses.windows(2).all(|it| it[1] - it[0] <= 500));
+
+    let from = class.millis;
+    class.silent_from = 2;
+    class.run(2);
+    assert_eq!(
+        class.heard.range((1, from + 1)..=(1, from + 1_000)).count(),
+        50
+    );
 }

@@ -36,15 +36,18 @@ pub(crate) struct Admitted {
     meter: Meter,
     /// See [`Selection::decrypts`].
     pub decrypts: bool,
+    /// See [`Selection::only_loudest`].
+    only_loudest: bool,
 }
 
 /// What a viewer with these sections reads of a stream.
-fn for_lines(stream: Selection, lines: Lines, decrypts: bool) -> Selection {
+fn for_lines(stream: Selection, lines: Lines, decrypts: bool, only_loudest: bool) -> Selection {
     Selection {
         audio: Some(AudioCodec::Opus),
         player: lines.player(),
         waits: true,
         decrypts,
+        only_loudest,
         ..stream
     }
 }
@@ -53,7 +56,11 @@ impl Server {
     /// Accepts a viewer's offer. The stream need not be published yet.
     pub async fn play(&self, permit: Permit, offer: String) -> Result<Opened, OpenError> {
         let tenant = permit.access.room.tenant.clone();
-        let admitted = self.admit_viewer(permit)?;
+        // It has asked for this stream, and may not get the louder ones.
+        let admitted = Admitted {
+            only_loudest: false,
+            ..self.admit_viewer(permit)?
+        };
         let (opened, connection, lines) = self.open(&tenant, offer, Direction::Out).await?;
         let started = self.start_playing(
             admitted,
@@ -74,6 +81,8 @@ impl Server {
             seat: self.streams.admit_viewer(&permit)?,
             meter: self.streams.rooms.meter(&permit)?,
             decrypts: false,
+            // An agent may transcribe everybody.
+            only_loudest: !permit.meet.is_agent,
             permit,
         })
     }
@@ -87,6 +96,7 @@ impl Server {
                 audio: None,
             },
             decrypts,
+            true,
         );
         // The viewer reports a failure.
         let _ = self
@@ -102,6 +112,7 @@ impl Server {
             seat,
             meter,
             decrypts,
+            only_loudest,
         }: Admitted,
         connection: &Connection,
         id: StreamId,
@@ -109,7 +120,12 @@ impl Server {
         view: View,
     ) -> Result<JoinHandle<()>, OpenError> {
         let (streams, player) = (&self.streams, lines.player());
-        let selection = for_lines(Selection::permitted(&permit, None)?, lines, decrypts);
+        let selection = for_lines(
+            Selection::permitted(&permit, None)?,
+            lines,
+            decrypts,
+            only_loudest,
+        );
         let room = streams
             .rooms
             .get(&selection.room)

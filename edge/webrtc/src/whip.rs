@@ -144,6 +144,7 @@ async fn forward(
     let mut write = |publisher: &mut Publisher, received: Received| {
         publisher.received(received.data.data.len());
         publisher.set_muted(received.kind, received.is_muted);
+        publisher.set_audio_level(received.data.ext_vals.audio_level);
         let timestamp = timestamp(&mut clocks, started, &received);
         let mut packets = packets(&received, timestamp).into_iter();
         packets.try_for_each(|packet| publisher.write(packet))
@@ -151,11 +152,13 @@ async fn forward(
     if let Some(first) = first {
         write(publisher, first)?;
     }
+    let mut waiting = Vec::new();
     loop {
         tokio::select! {
-            received = media.recv() => match received {
-                Some(received) => write(publisher, received)?,
-                None => return Ok(()),
+            // The layers of a frame come together.
+            count = media.recv_many(&mut waiting, MAX_WAITING) => match count {
+                0 => return Ok(()),
+                _ => waiting.drain(..).try_for_each(|received| write(publisher, received))?,
             },
             () = key_frame_requests.notified() => session.request_key_frame(),
             end = publisher.ended() => return Err(end),

@@ -36,7 +36,7 @@ class Client:
             self.room.on(name, lambda *_, name=name: self.events.update([name]))
         self.room.register_byte_stream_handler("file", lambda reader, _: self.start(self.read_file(reader)))
         self.texts, self.qualities = [], {}
-        self.reasons = {}
+        self.reasons, self.volume = {}, 8_000
         self.room.on("participant_disconnected", self.note_leave)
         self.room.on("connection_quality_changed", lambda who, it: self.qualities.update({who.identity: it.name}))
         for topic in ("lk.chat", "lk.transcription"):
@@ -97,7 +97,7 @@ class Client:
 
     async def speak(self):
         microphone = rtc.AudioSource(RATE, 1, 200)
-        self.start(hum(microphone))
+        self.start(hum(microphone, lambda: self.volume))
         options = rtc.TrackPublishOptions(source=rtc.TrackSource.SOURCE_MICROPHONE, dtx=False)
         return (await self.me.publish_track(rtc.LocalAudioTrack.create_audio_track("microphone", microphone), options)).sid
 
@@ -124,9 +124,10 @@ async def film(camera):
         await asyncio.sleep(0.1)
 
 
-async def hum(microphone):
-    samples = (8_000 * np.sin(np.arange(RATE // 10) * 2 * np.pi * 440 / RATE)).astype(np.int16)
+async def hum(microphone, volume):
+    tone = np.sin(np.arange(RATE // 10) * 2 * np.pi * 440 / RATE)
     while True:
+        samples = (volume() * tone).astype(np.int16)
         await microphone.capture_frame(rtc.AudioFrame(samples.tobytes(), RATE, 1, len(samples)))
 
 

@@ -38,6 +38,17 @@ fn meeting_sends_only_the_displayed_layers_between_regions() {
 }
 
 #[test]
+fn meeting_sends_no_noise_in_a_large_class() {
+    let report =
+        bench("meeting --classes 1 --size 14 --cameras 1 --noise --two-regions --seconds 4");
+    // Each of 13 listeners gets about 270 packets a second from the speaker, and would get 600 of noise.
+    assert!(
+        number(&report, "/delivered_per_s") < 13.0 * 400.0,
+        "{report}"
+    );
+}
+
+#[test]
 fn control_accepts_every_publisher_and_outlives_its_leader() {
     let etcd = std::env::var("LONGSPAN_TEST_ETCD").unwrap_or_else(|_| "/usr/bin/etcd".into());
     let size = "--relays 3 --edges 4 --rooms 20 --publishers 5 --seconds 1 --no-fsync";

@@ -24,6 +24,7 @@ use super::{
     publications::{HlsNumbers, Publications, Registration},
     renditions::Renditions,
     slots::Applicant,
+    voice::Voice,
 };
 use crate::transcoding::TranscodedRenditions;
 
@@ -55,6 +56,7 @@ pub(super) struct PublishedGeneration {
     /// Tells the conversion that the generation has ended.
     conversion: Option<DropGuard>,
     renditions: Renditions,
+    pub(super) voice: Voice,
     pub(super) transcoded: TranscodedRenditions,
 }
 
@@ -102,6 +104,12 @@ impl PublishedGeneration {
         let catalog_track = publish(Track::new("catalog").expect("a constant of letters"));
         Ok(PublishedGeneration {
             renditions: Renditions::new(node.clone(), catalog_track.id().clone()),
+            voice: Voice::new(
+                node.clone(),
+                in_room.clone(),
+                catalog_track.id().clone(),
+                publications.voices,
+            ),
             transcoded: TranscodedRenditions::new(
                 node.clone(),
                 in_room,
@@ -148,6 +156,7 @@ impl PublishedGeneration {
         catalog.hls_target = self.hls_numbers.target;
         (catalog.hls_breaks, catalog.hls_splits) = Default::default();
         catalog.transcoding_limit = self.applicant.refusal();
+        catalog.has_voice = self.voice.has_begun();
         if let Some(before) = &mut self.catalog {
             catalog.hls_discontinuity = before.hls_discontinuity;
             catalog.hls_breaks = std::mem::take(&mut before.hls_breaks);
@@ -255,6 +264,13 @@ impl PublishedGeneration {
             return Ok(());
         }
         let (kind, timestamp) = (sample.kind, sample.timestamp);
+        if kind == Kind::Audio {
+            self.voice.publish(&sample, wall)?;
+            let has_voice = self.voice.has_begun();
+            self.change_catalog(wall, |catalog, _| {
+                std::mem::replace(&mut catalog.has_voice, has_voice) != has_voice
+            })?;
+        }
         let outputs = self.grouper.push(sample, wall)?;
         if let Some(first) = outputs.first() {
             let mut extent = self.extent.lock();

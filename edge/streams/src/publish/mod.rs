@@ -11,6 +11,7 @@ mod renditions;
 mod rivals;
 mod slots;
 mod takeover;
+mod voice;
 
 pub use self::{
     error::{End, MediaError, Refused},

@@ -32,6 +32,8 @@ const MAX_NUMBERS: usize = 4_096;
 pub(crate) struct Publications {
     permits: Pool,
     pub(super) conversions: Pool,
+    /// See [`Limits::voices`].
+    pub(super) voices: usize,
     pub(crate) history: History,
     pub(crate) demands: Arc<Demands>,
     published: Mutex<HashMap<Key, Published>>,
@@ -94,6 +96,7 @@ impl Publications {
         Publications {
             permits: pools.add("publishers", limits.publishers),
             conversions: pools.add("transcoded streams", limits.transcodes),
+            voices: limits.voices,
             history: History::default(),
             demands: Arc::default(),
             published: Mutex::default(),

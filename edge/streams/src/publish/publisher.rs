@@ -51,6 +51,8 @@ pub struct Publisher {
     source: VideoSource,
     /// By [`Kind`].
     muted: [bool; 2],
+    /// Its audio is heard however many others are louder.
+    is_always_heard: bool,
     /// Video tracks that were forbidden and have had no key frame since.
     blanked: BTreeSet<u8>,
     overlap: Duration,
@@ -119,6 +121,11 @@ impl Streams {
             rights: permit.rights(),
             source: options.source,
             muted: [false; 2],
+            // Clients would fail to decrypt the silence that replaces a voice.
+            is_always_heard: options.is_encrypted
+                || options.source == VideoSource::Screen
+                || permit.access.is_admin
+                || self.limits.voices == 0,
             blanked: BTreeSet::new(),
             overlap: options.overlap,
             leaving: None,
@@ -172,6 +179,11 @@ impl Publisher {
     /// Drops its audio or video, as a moderator can.
     pub fn set_muted(&mut self, kind: Kind, is_muted: bool) {
         self.muted[kind as usize] = is_muted;
+    }
+
+    /// Sets the level of the next Opus packet, in dBov. Audio without a level is always heard.
+    pub fn set_audio_level(&mut self, level: Option<i8>) {
+        self.claim.current.voice.level = level.filter(|_| !self.is_always_heard);
     }
 
     /// Publishes a packet. After an error the client must be disconnected.

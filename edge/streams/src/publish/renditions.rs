@@ -78,7 +78,7 @@ impl Renditions {
             self.leader.newest = timestamp;
             for rendition in self.tracks.values_mut() {
                 let outputs = rendition.grouper.advance(&self.leader, wall)?;
-                rendition.publish(outputs);
+                publish_groups(&rendition.publisher, outputs);
             }
         }
         Ok(())
@@ -93,24 +93,23 @@ impl Renditions {
     ) -> Result<(), PayloadError> {
         if let Some(rendition) = self.tracks.get_mut(name) {
             let outputs = rendition.grouper.push(sample, &self.leader, wall)?;
-            rendition.publish(outputs);
+            publish_groups(&rendition.publisher, outputs);
         }
         Ok(())
     }
 }
 
-impl Rendition {
-    fn publish(&self, outputs: Vec<GrouperOutput>) {
-        for output in outputs {
-            match output {
-                GrouperOutput::Group {
-                    group,
-                    timestamp,
-                    origin_time,
-                    ..
-                } => self.publisher.group(group, timestamp, origin_time),
-                GrouperOutput::Frame { frame, .. } => self.publisher.frame(frame),
-            }
+/// Publishes what a grouper has made of one track.
+pub(super) fn publish_groups(track: &Publisher, outputs: Vec<GrouperOutput>) {
+    for output in outputs {
+        match output {
+            GrouperOutput::Group {
+                group,
+                timestamp,
+                origin_time,
+                ..
+            } => track.group(group, timestamp, origin_time),
+            GrouperOutput::Frame { frame, .. } => track.frame(frame),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use longspan_media::{Catalog, Kind, MAX_WAIT, TrackEvent};
+use longspan_media::{Catalog, Kind, MAX_WAIT, TrackEvent, opus};
 use longspan_proto::{
     control::RoomState,
     ids::{Generation, NodeId, Track},
@@ -354,8 +354,7 @@ impl Reader {
             (TrackEvent::Sample { sample, .. }, Some(source)) => {
                 let has_audio = source.catalog().is_some_and(|it| it.has(Kind::Audio));
                 let limit_ms = if has_audio { STALL_MS } else { STILL_STALL_MS };
-                // With DTX, an Opus packet without content begins a pause (RFC 7587 §3.1.3).
-                let pauses = sample.kind == Kind::Audio && sample.data.len() <= 2;
+                let pauses = sample.kind == Kind::Audio && opus::is_pause(&sample.data);
                 self.log.frame(
                     source.take_age_us(),
                     if pauses { STILL_STALL_MS } else { limit_ms },

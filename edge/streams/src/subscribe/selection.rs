@@ -24,6 +24,8 @@ pub struct Selection {
     pub waits: bool,
     /// Its clients can decrypt an end-to-end encrypted stream.
     pub decrypts: bool,
+    /// Opus is wanted only while it is [among the loudest](longspan_media::voices) of its room.
+    pub only_loudest: bool,
 }
 
 impl Selection {
@@ -38,6 +40,7 @@ impl Selection {
             player: Player::Container,
             waits: false,
             decrypts: false,
+            only_loudest: false,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::select_all;
-use longspan_media::{AudioCodec, Catalog, Kind, TrackEvent};
+use longspan_media::{AudioCodec, Catalog, Kind, TrackEvent, voices};
 use longspan_proto::{
     ids::{NodeId, Position, Track, TrackId},
     wire::EndReason,
@@ -243,6 +243,11 @@ impl Source {
         for kind in Kind::ALL {
             let audio = self.selection.audio.unwrap_or(catalog.source_audio());
             let name = match (kind, audio) {
+                (Kind::Audio, AudioCodec::Opus)
+                    if catalog.has_voice && self.selection.only_loudest =>
+                {
+                    Some(voices::track())
+                }
                 (Kind::Audio, AudioCodec::Opus) => catalog.opus.map(|_| audio.track()),
                 (Kind::Video, _) if self.without_first_layer => None,
                 _ => catalog.track(kind).map(|named| named.name().clone()),

@@ -1,0 +1,54 @@
+// A large room with open microphones, across the backbone.
+
+import { test } from "node:test";
+import { within } from "../../../web/client/test/backbone.mjs";
+import { World, grows } from "./world.mjs";
+
+test("voices", async (t) => {
+  const world = await World.start(t, ["hk", "cn-shanghai"]);
+  await t.test("listeners hear the teacher and the four loudest students, and an agent hears all", (t) => largeClass(t, world));
+});
+
+async function largeClass(t, world) {
+  const students = Array.from({ length: 12 }, (_, number) => `s${number}`);
+  const setVolume = (name, volume) => world.python(`setattr(${name}, "volume", ${volume})`);
+  const speak = async (name, grants) => {
+    await world.join(t, name, world.url("hk"), world.token("math", name, grants), { auto_subscribe: false });
+    await setVolume(name, 1_500);
+    await world.python(`${name}.speak()`);
+  };
+  const frames = () => world.python("listener.frames");
+  /** The students who are heard during a second of the teacher. */
+  const heard = async () => {
+    const before = await frames();
+    await grows(frames, ["teacher/audio"], 20);
+    const after = await frames();
+    return students.filter((name) => after[`${name}/audio`] > before[`${name}/audio`]);
+  };
+  const all = students.map((name) => `${name}/audio`);
+
+  await world.join(t, "listener", world.url("cn-shanghai"), world.token("math", "listener"));
+  for (const name of students) await speak(name);
+  await world.plays("listener", ...all);
+
+  await speak("teacher", { roomAdmin: true });
+  let selected;
+  await within("four students are heard", async () => {
+    selected = await heard();
+    return selected.length === 4;
+  });
+  const louder = students.find((name) => !selected.includes(name));
+  await setVolume(louder, 12_000);
+  await within("a louder student replaces one of them", async () => {
+    selected = await heard();
+    return selected.length === 4 && selected.includes(louder);
+  });
+
+  await t.test("an agent", async (t) => {
+    await world.join(t, "bot", world.url("cn-shanghai"), world.token("math", "bot", {}, { kind: "agent" }));
+    await world.plays("bot", ...all);
+  });
+
+  await world.python("teacher.me.unpublish_track(*teacher.me.track_publications)");
+  await world.plays("listener", ...all);
+}
