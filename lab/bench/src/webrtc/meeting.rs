@@ -40,7 +40,7 @@ pub struct Args {
     /// The listeners' microphones send the noise of their rooms instead of silence
     #[arg(long)]
     noise: bool,
-    /// Divide each class between two regions, each with an edge and a relay, on an emulated link
+    /// Divide each class between two regions, each with an edge, its relay and a standby, on an emulated link
     #[arg(long)]
     two_regions: bool,
     /// Packet loss between the regions, as a ratio from 0 to 1
@@ -137,7 +137,8 @@ impl Server {
             ..Config::default()
         };
         if args.two_regions {
-            (config.regions, config.relays, config.edges) = (&REGIONS, 2, 2);
+            // An edge attaches to two relays. If one of them were abroad, it would bypass the link between relays.
+            (config.regions, config.relays, config.edges) = (&REGIONS, 4, 2);
             (config.has_delays, config.loss) = (true, args.loss);
         }
         Ok(Server::Edges(Box::new(Loopback::start(config).await?)))

@@ -196,7 +196,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
     Ok(report::report(0, figures))
 }
 
-/// How the run differs from a real year. docs/benchmarks.md says what each hides.
+/// How the run differs from a real year. docs/contributor/benchmarks.md says what each hides.
 fn shortcuts(args: &Args, has_loaded: bool) -> Vec<&'static str> {
     let all = [
         (true, "only the wall clock steps"),
