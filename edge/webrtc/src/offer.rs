@@ -38,8 +38,10 @@ const RESENDABLE_FOR: Duration = Duration::from_secs(1);
 /// The largest share of retransmissions in a viewer's video. Repairing a packet loss of 30 % takes 30 %.
 const MAX_RESENT: f32 = 0.4;
 
-/// How many packets to wait for one that is missing. With 20 ms a packet of audio, 200 ms.
+/// How many audio packets wait for one that is missing, and for how long: a silent microphone sends few. str0m also takes
+/// padding in RED for a missing packet, and Chromium probes with that while it sends no video.
 const AUDIO_REORDERING: usize = 10;
+const AUDIO_REORDERING_TIME: Duration = Duration::from_millis(200);
 
 /// The payload types of Constrained High and its packets that are sent again, which str0m uses for nothing else. The
 /// client's offer replaces them.
@@ -373,6 +375,7 @@ fn config(direction: Direction, credentials: IceCreds, resends_audio: bool) -> R
         .enable_raw_packets(resends_audio)
         .set_sctp_max_buffered_amount(MAX_CHANNEL_BUFFER)
         .set_extension_map(extensions())
+        .set_reordering_timeout_audio(Some(AUDIO_REORDERING_TIME))
         .set_reordering_size_audio(AUDIO_REORDERING);
     for params in config.codec_config().iter_mut() {
         if params.spec().codec == Codec::Opus {

@@ -13,6 +13,7 @@ use str0m::{
     change::SdpAnswer,
     media::{self, MediaKind},
     net::{Protocol, Receive},
+    rtp::RtpWrite,
 };
 
 use crate::{
@@ -22,6 +23,7 @@ use crate::{
     offer::{Direction, Lines, accept},
     outbox::Outbox,
     player::Player,
+    receiver::Receiver,
     session::{Request, Session},
     socket::Datagram,
 };
@@ -701,4 +703,36 @@ fn silent_microphones_take_nothing_from_video_and_keep_the_session_alive() {
         class.heard.range((1, from + 1)..=(1, from + 1_000)).count(),
         50
     );
+}
+
+#[test]
+fn a_silent_microphones_packet_waits_briefly_for_missing_ones() {
+    let mut class = Class::of(SMALL_CAMERA, 20);
+    let now = |class: &Class| class.started + STEP * class.millis as u32;
+    let (began, mut change) = (now(&class), class.client.sdp_api());
+    let mid = change.add_media(
+        MediaKind::Audio,
+        media::Direction::SendOnly,
+        None,
+        None,
+        None,
+    );
+    let (offer, pending) = change.apply().unwrap();
+    let (answer, _) = (class.session.negotiate(offer, began, &mut class.outbox)).unwrap();
+    let parsed = SdpAnswer::from_sdp_string(&answer.sdp).unwrap();
+    (class.client.sdp_api().accept_answer(pending, parsed)).unwrap();
+    let (frames, mut published) = tokio::sync::mpsc::channel(8);
+    let lines = Lines::first(&answer.lines[2..]);
+    class.session.add_receiver(1, Receiver::new(lines, frames));
+
+    // Padding takes sequence numbers, and brings no frames.
+    for (packet, number) in [(0, 1), (1, 5)] {
+        let (pt, at) = (lines.audio.unwrap().pt.unwrap(), now(&class));
+        let write = RtpWrite::new(pt, number.into(), packet * 14_400, at, [0xf8, 1, 2]);
+        let mut api = class.client.direct_api();
+        api.stream_tx_by_mid(mid, None).unwrap().write_rtp(write);
+        class.feed_client(at, Input::Timeout(at));
+        (0..300).for_each(|_| class.step());
+        assert!(published.try_recv().is_ok(), "packet {packet}");
+    }
 }
