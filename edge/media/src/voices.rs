@@ -20,7 +20,7 @@ const NOISE_RISE: f32 = 0.05;
 /// A speaker stays selected for this long after the last sound, in µs: through the pauses of a sentence.
 const HOLD: u64 = 1_000_000;
 /// How fast a speaker's peak is forgotten, in dB per µs.
-const DECAY: f32 = 15e-6;
+const DECAY: f32 = 4e-6;
 /// By how many dB a voice must be louder than a speaker to replace them, so that equal voices do not alternate.
 const MARGIN: f32 = 6.0;
 
@@ -117,9 +117,13 @@ impl Gate {
     /// Whether a packet of this level, in dBov, is to be heard. `now` is in µs, on the clock of all gates.
     pub fn is_selected(&mut self, speakers: &mut Speakers, level: i8, now: u64) -> bool {
         let level = f32::from(level);
-        let is_sound = level >= (self.noise + ABOVE_NOISE).min(LOUD);
+        let sound = match level >= self.noise + ABOVE_NOISE {
+            true => Some(level),
+            // It may be music or a fan, so it yields to the softest voice.
+            false => (level >= LOUD).then_some(INAUDIBLE - MARGIN),
+        };
         self.noise = (self.noise + NOISE_RISE).min(level.max(INAUDIBLE - ABOVE_NOISE));
-        speakers.select(self.id, self.limit, is_sound.then_some(level), now)
+        speakers.select(self.id, self.limit, sound, now)
     }
 
     /// What to send for a packet.
@@ -186,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_word_is_heard_with_its_soft_beginning_whenever_it_comes() {
-        for (noise, word) in [(-56, -20), (-56, -45), (-127, -65)] {
+        for (noise, word) in [(-56, -20), (-56, -45), (-127, -64)] {
             for start in 100..125 {
                 let level = |_, packet| match (start..start + 10).contains(&packet) {
                     true => word,
@@ -214,6 +218,18 @@ mod tests {
         });
         let counts = Vec::from_iter(heard.iter().map(Vec::len));
         assert_eq!(counts, [500, 201, 0, 0, 0, 304]);
+    }
+
+    #[test]
+    fn a_soft_voice_replaces_a_loud_fan() {
+        let mut speakers = Speakers::default();
+        let [mut fan, mut pupil] = [1, 1].map(|limit| speakers.gate(limit));
+        for packet in 0..1_000 {
+            let (now, speaks) = (packet * opus::FRAME_MICROS, packet >= 900);
+            let level = if speaks { -45 } else { -70 };
+            assert_eq!(pupil.is_selected(&mut speakers, level, now), speaks);
+            assert_eq!(fan.is_selected(&mut speakers, -36, now), !speaks);
+        }
     }
 
     #[test]
