@@ -45,6 +45,8 @@ pub struct Config<'a> {
     pub has_delays: bool,
     /// With delays: the packet loss between regions, in bursts of 4.
     pub loss: f64,
+    /// Each relay has a zone of its own, so that an edge finds its standby within its region.
+    pub has_zones: bool,
     pub controllers: usize,
     pub relays: usize,
     pub edges: usize,
@@ -69,6 +71,7 @@ impl Default for Config<'_> {
             regions: &["cn-beijing"],
             has_delays: false,
             loss: 0.0,
+            has_zones: false,
             controllers: 1,
             relays: 3,
             edges: 1,
@@ -174,6 +177,9 @@ impl Loopback {
             }
             if let Some(clock) = &config.clock {
                 clock.apply_to(spec);
+            }
+            if config.has_zones && spec.role == Some(Role::Relay) {
+                spec.set("node.zone", spec.id.clone());
             }
             if spec.role != Some(Role::Controller) {
                 for (key, value) in config.settings {

@@ -139,7 +139,7 @@ impl Server {
         if args.two_regions {
             // An edge attaches to two relays. If one of them were abroad, it would bypass the link between relays.
             (config.regions, config.relays, config.edges) = (&REGIONS, 4, 2);
-            (config.has_delays, config.loss) = (true, args.loss);
+            (config.has_delays, config.has_zones, config.loss) = (true, true, args.loss);
         }
         Ok(Server::Edges(Box::new(Loopback::start(config).await?)))
     }
