@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-CONTROL_ROOMS = 40_000
+CONTROL_ROOMS = 100_000
 
 FAULTS = {
     "blackhole": "A link drops all packets",
@@ -110,7 +110,7 @@ def control(rooms: int) -> dict[str, Case]:
     paths = ["rooms", "idle.cores.leader", "opening.leader_rss_mb", "accept_ms.p99", "refused", "expired_leases"]
     paths += [f"failover.{figure}" for figure in ("routes_s", "rooms_s", "leader_rss_mb")]
     load = f"--rooms {rooms} --shared-percent 100 --publishers 2000 --rate 200 --seconds 5"
-    return {"all": bench(f"control {load} --timeout 300", *paths)}
+    return {"all": bench(f"control {load} --timeout 600", *paths)}
 
 
 SIX = "--classes 4"
@@ -146,6 +146,6 @@ ENTRIES = {
     "rtmp": Entry(LESSONS, runs=3, run_seconds=30, prepare=CLIP),
     "viewers": Entry(VIEWERS, runs=3, run_seconds=22),
     "large-class": Entry(large_class(3_000), runs=1, run_seconds=55),
-    "control": Entry(control(CONTROL_ROOMS), runs=1, run_seconds=150),
+    "control": Entry(control(CONTROL_ROOMS), runs=1, run_seconds=260),
     "failover-long": Entry(failover(100), runs=1, run_seconds=3_000, is_headline=False),
 }
