@@ -17,6 +17,10 @@ const ABOVE_NOISE: f32 = 10.0;
 /// How fast the estimate of the noise rises, in dB per packet: 2.5 dB/s. It falls at once.
 const NOISE_RISE: f32 = 0.05;
 
+/// A level that stays within so many dB for so many µs is steady. Speech has syllables.
+const STEADY_RANGE: f32 = 6.0;
+const STEADY_TIME: u64 = 600_000;
+
 /// A speaker stays selected for this long after the last sound, in µs: through the pauses of a sentence.
 const HOLD: u64 = 1_000_000;
 /// How fast a speaker's peak is forgotten, in dB per µs.
@@ -51,6 +55,14 @@ struct Speaker {
     at: u64,
 }
 
+#[derive(Debug, Clone, Copy)]
+struct Sound {
+    /// The level of a voice. Anything else may be music or a fan, and ranks below the softest voice.
+    rank: f32,
+    /// Its beginning has passed for a voice, so its peak is forgotten at once.
+    is_steady: bool,
+}
+
 impl Speaker {
     fn loudness(&self, now: u64) -> f32 {
         self.peak - DECAY * now.abs_diff(self.at) as f32
@@ -65,21 +77,26 @@ impl Speakers {
             id: self.gates,
             limit,
             noise: INAUDIBLE,
+            plateau: (f32::INFINITY, 0),
             state: State::Open,
             lead_in: VecDeque::new(),
         }
     }
 
-    /// Whether a gate is open. `sound`: the level of its packet, unless that is noise.
-    fn select(&mut self, gate: u64, limit: usize, sound: Option<f32>, now: u64) -> bool {
+    /// Whether a gate is open. `sound`: its packet, unless that is faint noise.
+    fn select(&mut self, gate: u64, limit: usize, sound: Option<Sound>, now: u64) -> bool {
         let selected = &mut self.selected;
         selected.retain(|it| now.abs_diff(it.at) < HOLD);
         let own = selected.iter().position(|it| it.gate == gate);
-        let Some(mut peak) = sound else {
+        let Some(sound) = sound else {
             return own.is_some();
         };
+        let mut peak = sound.rank;
         if let Some(own) = own {
-            peak = peak.max(selected.swap_remove(own).loudness(now));
+            let before = selected.swap_remove(own);
+            if !sound.is_steady {
+                peak = peak.max(before.loudness(now));
+            }
         } else if selected.len() >= limit {
             selected.sort_by(|a, b| b.loudness(now).total_cmp(&a.loudness(now)));
             let replaced = selected.pop_if(|it| it.loudness(now) + MARGIN <= peak);
@@ -100,6 +117,8 @@ pub struct Gate {
     limit: usize,
     /// In dBov.
     noise: f32,
+    /// The level at its last marked change, and that time.
+    plateau: (f32, u64),
     state: State,
     lead_in: VecDeque<Sample>,
 }
@@ -117,11 +136,16 @@ impl Gate {
     /// Whether a packet of this level, in dBov, is to be heard. `now` is in µs, on the clock of all gates.
     pub fn is_selected(&mut self, speakers: &mut Speakers, level: i8, now: u64) -> bool {
         let level = f32::from(level);
-        let sound = match level >= self.noise + ABOVE_NOISE {
-            true => Some(level),
-            // It may be music or a fan, so it yields to the softest voice.
-            false => (level >= LOUD).then_some(INAUDIBLE - MARGIN),
+        if (level - self.plateau.0).abs() > STEADY_RANGE {
+            self.plateau = (level, now);
+        }
+        let is_steady = now.abs_diff(self.plateau.1) >= STEADY_TIME;
+        let is_above_noise = level >= self.noise + ABOVE_NOISE;
+        let rank = match is_above_noise && !is_steady {
+            true => level,
+            false => INAUDIBLE - MARGIN,
         };
+        let sound = (is_above_noise || level >= LOUD).then_some(Sound { rank, is_steady });
         self.noise = (self.noise + NOISE_RISE).min(level.max(INAUDIBLE - ABOVE_NOISE));
         speakers.select(self.id, self.limit, sound, now)
     }
@@ -211,10 +235,10 @@ mod tests {
     #[test]
     fn a_chorus_keeps_its_voices_and_a_louder_one_replaces_the_quietest() {
         let heard = heard(6, |microphone, packet| match microphone {
-            0 => -25,
+            0 => syllables(-25, packet),
             5 if packet < 200 => -90,
-            5 => -15,
-            _ => -30 + ((packet as usize + microphone) % 4) as i8,
+            5 => syllables(-15, packet),
+            _ => syllables(-30 + (microphone % 2) as i8, packet),
         });
         let counts = Vec::from_iter(heard.iter().map(Vec::len));
         assert_eq!(counts, [500, 201, 0, 0, 0, 304]);
@@ -230,6 +254,34 @@ mod tests {
             assert_eq!(pupil.is_selected(&mut speakers, level, now), speaks);
             assert_eq!(fan.is_selected(&mut speakers, -36, now), !speaks);
         }
+    }
+
+    #[test]
+    fn fans_that_join_or_are_unmuted_yield_within_a_second() {
+        for start in [0, 150] {
+            let heard = heard(3, |microphone, packet| match microphone {
+                2 if packet < start + 40 => -62,
+                2 => syllables(-44, packet),
+                _ if packet < start => -127,
+                _ => -38 + (packet % 5) as i8,
+            });
+            assert!(heard[2].ends_with(&Vec::from_iter(start + 36..500)));
+        }
+    }
+
+    #[test]
+    fn speech_does_not_yield_to_a_softer_voice() {
+        let heard = heard(3, |microphone, packet| match microphone {
+            2 if packet < 100 => -90,
+            2 => syllables(-40, packet),
+            _ => syllables(-25, packet + 5),
+        });
+        assert_eq!(Vec::from_iter(heard.iter().map(Vec::len)), [500, 500, 0]);
+    }
+
+    /// Speech that peaks at this level.
+    fn syllables(peak: i8, packet: u64) -> i8 {
+        peak - 2 * (packet % 10) as i8
     }
 
     #[test]
