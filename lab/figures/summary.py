@@ -20,6 +20,15 @@ def border(results: Results) -> str:
     )
 
 
+def mobile(results: Results) -> str:
+    ours, direct = (select(results, "mobile", f"loss-15 {server}") for server in CALLS)
+    return (
+        f"**With 15 % packet loss on her own link**, she hears {(ours('heard') * PERCENT).brief} %,"
+        f" {ours('delay').brief} ms late. In a direct call: {(direct('heard') * PERCENT).brief} %"
+        f" and {direct('delay').brief} ms."
+    )
+
+
 def failover(results: Results) -> str:
     gaps, lost, trials = (
         [select(results, "failover")(f"faults.{fault}.{path}").median for fault in FAULTS]
@@ -38,7 +47,7 @@ def first_frame(results: Results) -> str:
 
 def meetings(results: Results) -> str:
     edge, janus = (select(results, "six", case)("servers.classes_per_core") for case in ("longspan", "janus"))
-    return f"**WebRTC classes of six cameras:** an edge serves {edge.brief} per core, and Janus {janus.brief}."
+    return f"**WebRTC classes of six cameras** at a single edge: {edge.brief} per core, and with Janus {janus.brief}."
 
 
 def lessons(results: Results) -> str:
@@ -69,5 +78,5 @@ def control(results: Results) -> str:
 
 
 def blocks(results: Results) -> dict[str, str]:
-    lines = (border, failover, first_frame, meetings, lessons, large_class, control)
+    lines = (border, mobile, failover, first_frame, meetings, lessons, large_class, control)
     return {"performance": "\n".join(f"- {line(results)}" for line in lines)}
