@@ -1,5 +1,6 @@
 // A large room with open microphones, across the backbone.
 
+import { spawn } from "node:child_process";
 import { test } from "node:test";
 import { within } from "../../../web/client/test/backbone.mjs";
 import { World, grows } from "./world.mjs";
@@ -9,8 +10,18 @@ test("voices", async (t) => {
   await t.test("listeners hear the teacher and the four loudest students, and an agent hears all", (t) => largeClass(t, world));
 });
 
+/** Publishes tiny videos. As many more SDK clients would take a whole core. */
+function fill(t, world, count) {
+  const outputs = Array.from({ length: count }, (_, number) => {
+    const target = `${world.backbone.edge("hk").rtmp}/live/math/v${number}?token=${world.token("math", `v${number}`)}`;
+    return `-c:v libx264 -preset ultrafast -tune zerolatency -g 5 -f flv ${target}`;
+  });
+  const ffmpeg = spawn("ffmpeg", `-v error -re -f lavfi -i color=gray:size=64x36:rate=5 ${outputs.join(" ")}`.split(" "), { stdio: "ignore" });
+  t.after(() => ffmpeg.kill("SIGKILL"));
+}
+
 async function largeClass(t, world) {
-  const students = Array.from({ length: 12 }, (_, number) => `s${number}`);
+  const students = Array.from({ length: 5 }, (_, number) => `s${number}`);
   const setVolume = (name, volume) => world.python(`setattr(${name}, "volume", ${volume})`);
   const speak = async (name, grants) => {
     await world.join(t, name, world.url("hk"), world.token("math", name, grants), { auto_subscribe: false });
@@ -28,6 +39,7 @@ async function largeClass(t, world) {
   const all = students.map((name) => `${name}/audio`);
 
   await world.join(t, "listener", world.url("cn-shanghai"), world.token("math", "listener"));
+  fill(t, world, 12 - students.length);
   for (const name of students) await speak(name);
   await world.plays("listener", ...all);
 
