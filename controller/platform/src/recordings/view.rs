@@ -107,7 +107,7 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
     problems
 }
 
-/// The edges that cannot read its directory, and so neither record nor serve it.
+/// The edges that cannot read the recording's directory, and so neither record nor serve it.
 fn unshared(recording: &Recording, edges: &Edges) -> Option<String> {
     let directory = &recording.progress.directory;
     let directory = Some(directory).filter(|it| !it.is_empty() && recording.store.is_none())?;
@@ -120,7 +120,7 @@ fn unshared(recording: &Recording, edges: &Edges) -> Option<String> {
         more => format!(" and {more} more"),
     };
     Some(format!(
-        "{}{more} cannot read its directory, so it has no second copy there and is replayed from elsewhere; \
+        "{}{more} cannot read the recording's directory, and so can neither record nor replay it; \
          share recording.directory or configure an S3 store",
         others[0]
     ))

@@ -43,11 +43,15 @@ async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_pol
     let other = backbone.data().join("other");
     configure(&backbone, "sg-edge-1", &format!("directory = {other:?}")).await;
     run(&backbone, "recording policy --auto on");
-    let is_reported = |it: &Value| has_problem(it, "sg-edge-1 cannot read its directory");
+    let is_reported =
+        |it: &Value| has_problem(it, "sg-edge-1 cannot read the recording's directory");
     let recording = newest(&backbone, "lesson", "the other directory", is_reported).await;
     assert_eq!(items(&recording["recorders"]).len(), 1, "{recording}");
     let (_, status, _) = backbone.run(&["status"]);
-    assert!(status.contains("cannot read its directory"), "{status}");
+    assert!(
+        status.contains("cannot read the recording's directory"),
+        "{status}"
+    );
     let link = link(&backbone.region("sg").http, "lesson").await;
     assert!(link.starts_with(&backbone.region("hk").http), "{link}");
 
