@@ -9,10 +9,10 @@ use longspan_proto::ids::Track;
 
 use crate::{Sample, opus};
 
-/// A level from here on is always sound, and one below the second never. In dBov; speech has -35 to -15.
+/// A level from here on is always a signal, and one below the second never. In dBov; speech has -35 to -15.
 const LOUD: f32 = -45.0;
 const INAUDIBLE: f32 = -65.0;
-/// Between the two, sound is this far above the microphone's noise, in dB.
+/// Between the two, a signal is this far above the microphone's noise, in dB.
 const ABOVE_NOISE: f32 = 10.0;
 /// How fast the estimate of the noise rises, in dB per packet: 2.5 dB/s. It falls at once.
 const NOISE_RISE: f32 = 0.05;
@@ -21,14 +21,14 @@ const NOISE_RISE: f32 = 0.05;
 const STEADY_RANGE: f32 = 6.0;
 const STEADY_TIME: u64 = 600_000;
 
-/// A speaker stays selected for this long after the last sound, in µs: through the pauses of a sentence.
+/// A speaker stays selected for this long after the last signal, in µs: through the pauses of a sentence.
 const HOLD: u64 = 1_000_000;
 /// How fast a speaker's peak is forgotten, in dB per µs.
 const DECAY: f32 = 4e-6;
 /// By how many dB a voice must be louder than a speaker to replace them, so that equal voices do not alternate.
 const MARGIN: f32 = 6.0;
 
-/// The audio before the first sound that is sent with it, in µs: a word may begin with a soft consonant.
+/// The audio before the first signal that is sent with it, in µs: a word may begin with a soft consonant.
 const LEAD_IN: u64 = 80_000;
 /// As many as that has packets of 2.5 ms.
 const LEAD_IN_PACKETS: usize = 32;
@@ -50,13 +50,13 @@ pub struct Speakers {
 #[derive(Debug)]
 struct Speaker {
     gate: u64,
-    /// At its last sound.
+    /// At its last signal.
     peak: f32,
     at: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Sound {
+struct Signal {
     /// The level of a voice. Anything else may be music or a fan, and ranks below the softest voice.
     rank: f32,
     /// Its beginning has passed for a voice, so its peak is forgotten at once.
@@ -83,18 +83,18 @@ impl Speakers {
         }
     }
 
-    /// Whether a gate is open. `sound`: its packet, unless that is faint noise.
-    fn select(&mut self, gate: u64, limit: usize, sound: Option<Sound>, now: u64) -> bool {
+    /// Whether a gate is open. `signal`: its packet, unless that is faint noise.
+    fn select(&mut self, gate: u64, limit: usize, signal: Option<Signal>, now: u64) -> bool {
         let selected = &mut self.selected;
         selected.retain(|it| now.abs_diff(it.at) < HOLD);
         let own = selected.iter().position(|it| it.gate == gate);
-        let Some(sound) = sound else {
+        let Some(signal) = signal else {
             return own.is_some();
         };
-        let mut peak = sound.rank;
+        let mut peak = signal.rank;
         if let Some(own) = own {
             let before = selected.swap_remove(own);
-            if !sound.is_steady {
+            if !signal.is_steady {
                 peak = peak.max(before.loudness(now));
             }
         } else if selected.len() >= limit {
@@ -145,9 +145,9 @@ impl Gate {
             true => level,
             false => INAUDIBLE - MARGIN,
         };
-        let sound = (is_above_noise || level >= LOUD).then_some(Sound { rank, is_steady });
+        let signal = (is_above_noise || level >= LOUD).then_some(Signal { rank, is_steady });
         self.noise = (self.noise + NOISE_RISE).min(level.max(INAUDIBLE - ABOVE_NOISE));
-        speakers.select(self.id, self.limit, sound, now)
+        speakers.select(self.id, self.limit, signal, now)
     }
 
     /// What to send for a packet.
@@ -196,7 +196,7 @@ mod tests {
             let now = packet * opus::FRAME_MICROS;
             for (microphone, (gate, sent)) in gates.iter_mut().enumerate() {
                 let is_selected = gate.is_selected(&mut speakers, level(microphone, packet), now);
-                let passed = gate.pass(Sample::audio(now, "sound".into()), is_selected);
+                let passed = gate.pass(Sample::audio(now, "signal".into()), is_selected);
                 sent.extend(passed.into_iter().map(|sample| (now, sample)));
             }
         }
@@ -205,7 +205,7 @@ mod tests {
                 assert!(pair[0].1.timestamp < pair[1].1.timestamp, "{pair:?}");
                 assert!(pair[1].0 - pair[0].0 <= PAUSE_INTERVAL, "{pair:?}");
             }
-            let (own, others): (Vec<_>, Vec<_>) = sent.iter().partition(|it| it.1.data == "sound");
+            let (own, others): (Vec<_>, Vec<_>) = sent.iter().partition(|it| it.1.data == "signal");
             assert!(others.len() < 30);
             Vec::from_iter(own.iter().map(|it| it.1.timestamp / opus::FRAME_MICROS))
         };
