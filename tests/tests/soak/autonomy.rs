@@ -34,7 +34,7 @@ async fn thirty_classes_are_held_behind_a_closed_border() {
         length: Duration::from_secs(seconds),
     };
     day.run(async |class| match class.number {
-        7 => Some(with_livekit(class).await),
+        _ if class.uses_livekit() => Some(with_livekit(class).await),
         20 => Some(in_browser(class).await),
         _ => None,
     })

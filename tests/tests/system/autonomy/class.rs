@@ -83,6 +83,11 @@ impl Class {
         self.number.is_multiple_of(2)
     }
 
+    /// Li then publishes a camera's and a microphone's track.
+    pub fn uses_livekit(&self) -> bool {
+        self.number == 7
+    }
+
     /// Otherwise all just leave.
     pub fn is_ended_by_teacher(&self) -> bool {
         self.number % 10 != 5

@@ -203,6 +203,11 @@ impl<'a> Comparison<'a> {
             "recording.ready",
         ];
         let mut expected = Vec::from(once.map(String::from));
+        if held.class.uses_livekit() {
+            for kind in ["track.published", "track.unpublished"] {
+                expected.extend([kind; 2].map(String::from));
+            }
+        }
         for identity in &held.participants {
             expected
                 .extend(["joined", "left"].map(|verb| format!("participant.{verb} {identity}")));
