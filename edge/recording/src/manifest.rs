@@ -42,7 +42,7 @@ pub struct Manifest {
     /// Whether it has ended, and all that its recorders have is stored.
     #[serde(default)]
     pub has_ended: bool,
-    /// Whether it has ended and has no gaps.
+    /// Whether it has ended, has no gaps, and all that was published is known.
     pub is_complete: bool,
     /// How its messages are divided.
     pub messages: Pages,
@@ -141,7 +141,7 @@ impl Manifest {
             started_ms,
             ended_ms,
             has_ended,
-            is_complete: has_ended && gaps.is_empty(),
+            is_complete: has_ended && gaps.is_empty() && !recording.is_in_doubt,
             messages: Pages {
                 page_ms: PAGE_MS,
                 pages: (ended_ms - started_ms) / PAGE_MS + 1,

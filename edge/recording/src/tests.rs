@@ -245,6 +245,20 @@ async fn a_recorder_replays_its_spool_and_follows_it_into_the_store() {
 }
 
 #[test]
+fn a_manifest_without_gaps_is_not_complete_if_the_controller_doubts_it() {
+    for is_in_doubt in [false, true] {
+        let recording = StoredRecording {
+            finished: 1,
+            is_in_doubt,
+            ..recording()
+        };
+        let manifest = Manifest::new(&recording, &Index::default());
+        assert_eq!(manifest.gaps, []);
+        assert_eq!(manifest.is_complete, !is_in_doubt);
+    }
+}
+
+#[test]
 fn video_is_not_missing_before_its_first_frame() {
     for (audio_groups, expected) in [(2, &[][..]), (1, &[(2_000, 4_000, "lost")])] {
         let mut index = Index::default();

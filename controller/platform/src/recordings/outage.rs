@@ -63,7 +63,7 @@ impl Recording {
             return;
         }
         self.merge_end(report, facts);
-        let before = self.progress.published.clone();
+        let (before, was_in_doubt) = (self.progress.published.clone(), self.is_in_doubt());
         for seen in &report.published {
             self.merge_publication(edge, seen);
         }
@@ -84,6 +84,9 @@ impl Recording {
         if (it.recorders.iter()).all(|known| outage.reports.contains_key(&known.edge)) {
             outage.awaited_until_ms = outage.awaited_until_ms.min(facts.now_ms + SETTLING_MS);
         }
+        // Its manifest states that too.
+        self.progress.needs_finish |=
+            self.progress.ended_ms > 0 && self.is_in_doubt() != was_in_doubt;
     }
 
     /// The earliest end wins. An automatic one does not count if the class has continued in another country.

@@ -410,11 +410,12 @@ impl Recording {
 
     /// Whether it is ready, and has all that was published.
     pub fn is_complete(&self) -> bool {
-        let it = &self.progress;
-        self.state() == RecordingState::Ready
-            && it.gaps == 0
-            && !it.has_unchecked
-            && !self.was_unobserved()
+        self.state() == RecordingState::Ready && self.progress.gaps == 0 && !self.is_in_doubt()
+    }
+
+    /// Whether more may be missing than its gaps show.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.progress.has_unchecked || self.was_unobserved()
     }
 
     /// Whether something may have been published of which neither a controller nor a recorder knows.

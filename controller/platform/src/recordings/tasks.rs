@@ -51,6 +51,7 @@ impl Recording {
                 .collect(),
             finished: self.progress.finished,
             is_packed: self.progress.is_packed,
+            is_in_doubt: self.is_in_doubt(),
             store: self.store.clone().unwrap_or_default(),
             country: self.progress.country.clone(),
             export: (self.progress.export.as_ref())

@@ -6,7 +6,7 @@ use longspan_api::{RecordingState, RoomEventType};
 use longspan_proto::{
     control::{
         JobStatus, JobStatuses, Publication, RecorderReport, RecordingSummary, SeenPublication,
-        job::Task,
+        StoredRecording, job::Task,
     },
     ids::{Generation, NodeId},
 };
@@ -36,6 +36,8 @@ struct World {
     edges: Edges,
     down: BTreeSet<NodeId>,
     recording: Recording,
+    /// What the last manifest was written from.
+    finished: StoredRecording,
 }
 
 impl World {
@@ -71,6 +73,7 @@ impl World {
                 .collect(),
             down: BTreeSet::new(),
             recording: decode(stored).unwrap(),
+            finished: StoredRecording::default(),
         }
     }
 
@@ -86,6 +89,11 @@ impl World {
                 webhooks: &["wh".into()],
             });
             let jobs = self.recording.jobs(None);
+            for (_, job) in &jobs {
+                if let Some(Task::Finish(stored)) = &job.task {
+                    self.finished = stored.clone();
+                }
+            }
             for (id, edge) in self.edges.iter_mut().filter(|it| !it.1.is_lost) {
                 let own = jobs
                     .iter()
@@ -595,11 +603,12 @@ fn a_class_within_an_outage_has_its_own_times_and_is_complete_only_if_a_recorder
         (1_000, 9_000, 1)
     );
     assert_eq!(world.recording.state(), RecordingState::Ready);
-    assert!(!world.recording.is_complete());
+    assert!(!world.recording.is_complete() && world.finished.is_in_doubt);
 
     report.is_partial = false;
     world.report("e3", &report);
     world.run(10_000);
+    assert!(!world.finished.is_in_doubt);
     assert!(world.recording.is_complete() && world.recording.progress.finished == 2);
     assert_eq!(
         world.events(),
@@ -623,6 +632,7 @@ fn a_recorder_that_has_seen_the_end_and_begins_again_leaves_the_recording_comple
         world.report("e0", &report);
         world.run(10_000);
         assert_eq!(world.recording.is_complete(), is_complete, "{since_ms}");
+        assert_eq!(world.finished.is_in_doubt, !is_complete, "{since_ms}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Recorders, their disks, the store and the controller fail at random during a class, and listings never catch up.
 //! `LONGSPAN_TEST_SEEDS` sets the number of classes.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeSet, fs, time::Duration};
 
 use longspan_tests::eventually;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -22,6 +22,8 @@ struct Faults<'a> {
     backbone: &'a Backbone,
     proxy: &'a Proxy,
     down: Vec<&'static str>,
+    /// Every node that has been killed.
+    killed: BTreeSet<&'static str>,
 }
 
 impl Faults<'_> {
@@ -35,6 +37,7 @@ impl Faults<'_> {
     fn toggle(&mut self, node: &'static str) {
         let was_down = self.down.extract_if(.., |down| *down == node).count() > 0;
         self.down.extend((!was_down).then_some(node));
+        self.killed.insert(node);
         let verb = if was_down { "restart" } else { "kill" };
         run(self.backbone, &format!("lab node {verb} {node}"));
     }
@@ -60,7 +63,8 @@ impl Faults<'_> {
 }
 
 /// Compares a finished recording with the published frames. Returns how many are missing.
-async fn check(backbone: &Backbone, room: &str, published: &[String]) -> usize {
+async fn check(faults: &Faults<'_>, room: &str, published: &[String]) -> usize {
+    let backbone = faults.backbone;
     let is_settled = |it: &Value| {
         let is_over = it["state"] == "ready" || it["state"] == "failed";
         is_over
@@ -92,12 +96,18 @@ async fn check(backbone: &Backbone, room: &str, published: &[String]) -> usize {
         let middle = span.start.midpoint(span.end);
         assert!(gaps.iter().all(|gap| !gap.contains(&middle)), "{manifest}");
     }
-    let is_complete = items(&manifest["gaps"]).is_empty();
+    let has_gaps = !items(&manifest["gaps"]).is_empty();
+    // A node that has run all the time knows of every publication.
+    let is_in_doubt = has_problem(&recording, "it may be incomplete");
+    assert!(
+        !is_in_doubt || faults.killed.len() > RECORDERS.len(),
+        "{recording}"
+    );
     assert_eq!(
         [&manifest["is_complete"], &recording["is_complete"]],
-        [is_complete; 2]
+        [!has_gaps && !is_in_doubt; 2]
     );
-    assert_eq!(has_problem(&recording, "it is incomplete"), !is_complete);
+    assert_eq!(has_problem(&recording, "it is incomplete"), has_gaps);
     holes.iter().sum()
 }
 
@@ -120,6 +130,7 @@ async fn the_gaps_are_what_is_missing_of_the_published_frames() {
             backbone,
             proxy,
             down,
+            killed: BTreeSet::new(),
         };
         let url = format!("{}/live/{room}/teacher", backbone.region("jp-tokyo").rtmp);
         let (began, mut teacher) = (Instant::now(), publish(&file, &url, 1));
@@ -144,7 +155,7 @@ async fn the_gaps_are_what_is_missing_of_the_published_frames() {
         for node in faults.down.clone() {
             faults.toggle(node);
         }
-        let missing = check(backbone, &room, &published).await;
+        let missing = check(&faults, &room, &published).await;
         eprintln!(
             "seed {seed}: {missing} of {} frames are missing",
             published.len()
