@@ -93,6 +93,10 @@ impl Term<'_> {
                         .increment(1);
                     tracing::debug!(%why, "session closed");
                 }
+                // Every node may try again and again. The outage of the store is reported.
+                SessionEnd::Closed(CloseReason::Outdated) => {
+                    tracing::debug!(%why, "session closed");
+                }
                 // The node noticed the end of its connection before the controller did.
                 SessionEnd::Closed(CloseReason::Replaced(_)) => {
                     tracing::info!(%why, "session closed");

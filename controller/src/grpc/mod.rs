@@ -463,6 +463,9 @@ impl Stream for Pushes {
                 Ok(why @ SessionEnd::Closed(CloseReason::NameInUse { .. })) => {
                     Status::already_exists(why.to_string())
                 }
+                Ok(why @ SessionEnd::Closed(CloseReason::Outdated)) => {
+                    Status::unavailable(why.to_string())
+                }
                 Ok(why @ SessionEnd::Slow(_)) => Status::resource_exhausted(why.to_string()),
                 Ok(why @ SessionEnd::Closed(_)) => Status::aborted(why.to_string()),
                 Err(_) => deposed(),

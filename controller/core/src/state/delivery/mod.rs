@@ -94,6 +94,11 @@ pub(crate) struct Recipient {
 }
 
 impl Delivery {
+    /// Whether the election's lease lasts at this time, so that no other controller leads.
+    pub fn leads_at(&self, now: Time) -> bool {
+        now < self.lead_until
+    }
+
     pub fn recipients(&self) -> &BTreeMap<NodeId, Recipient> {
         &self.recipients
     }

@@ -50,7 +50,7 @@ impl Delivery {
 impl DeliveryMut<'_> {
     /// Computes routes if something changed, and pushes the tables that differ.
     pub fn route(&mut self) {
-        self.delivery.may_route &= self.cx.now.time < self.delivery.lead_until;
+        self.delivery.may_route &= self.delivery.leads_at(self.cx.now.time);
         let is_due = self
             .delivery
             .routing_due(self.router)
@@ -128,7 +128,7 @@ impl DeliveryMut<'_> {
 
     /// Pushes an edge's paths at once, as they follow from the last computation. False: they are not derived.
     pub(super) fn push_derived_table(&mut self, id: &NodeId) -> bool {
-        let may_push = self.cx.now.time < self.delivery.lead_until && !self.grace.is_running();
+        let may_push = self.delivery.leads_at(self.cx.now.time) && !self.grace.is_running();
         let held = self
             .delivery
             .recipients

@@ -7,8 +7,8 @@ use longspan_proto::{
 use longspan_store::{Error, LeaseId};
 
 use crate::state::{
-    Conn, Join, NodeMessage, RequestId, State, key::Key, nodes::sync::NextSync, resource,
-    store::commit::answer_change,
+    CloseReason, Conn, Join, NodeMessage, Output, RequestId, State, key::Key,
+    nodes::sync::NextSync, resource, store::commit::answer_change,
 };
 
 impl State {
@@ -28,7 +28,13 @@ impl State {
 
     fn joined(&mut self, conn: Conn, mut join: Join, fresh: LeaseId) {
         let (id, role) = (join.node.id.clone(), join.node.role);
-        self.store_mut().check_lost_resources(&join);
+        if let Some(era) = self.store.era_ahead(&join) {
+            let is_sure = self.store.is_up() && self.delivery.leads_at(self.cx.now.time);
+            if !is_sure && era >= self.store.wanted_era() {
+                return self.cx.output(Output::Close(conn, CloseReason::Outdated));
+            }
+            self.store_mut().notice_loss(era);
+        }
         self.delivery_mut().drop_doubtful_keys();
         if self.nodes_mut().close_replaced(&join.node) {
             join.session = 0;

@@ -254,6 +254,9 @@ pub enum CloseReason {
         /// Where this one is.
         from: String,
     },
+    /// The node knows more than this controller, whose election may have ended.
+    #[error("the node has seen a later leader, and this controller cannot confirm its election")]
+    Outdated,
     /// The node's certificate is revoked.
     #[error("{node} is revoked: {reason}")]
     Revoked {

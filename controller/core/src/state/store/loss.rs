@@ -235,32 +235,25 @@ impl Store {
         (self.loss.remembers, self.loss.running) = Default::default();
         Some(std::mem::take(&mut self.loss.kept).into_keys().collect())
     }
-}
 
-impl StoreMut<'_> {
-    /// Notices that a node has seen more than this store ever had.
-    pub fn check_lost_resources(&mut self, join: &Join) {
+    /// The era of which a node has seen more than this leader knows. Either the store has lost it, or another controller leads.
+    pub fn era_ahead(&self, join: &Join) -> Option<u16> {
         let era = |era: u32| u16::try_from(era).unwrap_or(u16::MAX);
         let by_room =
-            (join.revision > self.store.wire_revision()).then_some((join.revision >> 48) as u16);
-        let by_generation = Some(join.highest.era()).filter(|era| *era > self.store.era);
-        let table = join.table.filter(|table| {
-            (era(table.era), table.election) > (self.store.era, self.store.election)
-        });
+            (join.revision > self.wire_revision()).then_some((join.revision >> 48) as u16);
+        let by_generation = Some(join.highest.era()).filter(|era| *era > self.era);
+        let table = join
+            .table
+            .filter(|table| (era(table.era), table.election) > (self.era, self.election));
         // Revisions soon overtake the lost ones. An earlier leader's audit records all precede this one's election.
         let store = join.store.filter(|told| {
-            let known = if told.election == self.store.election {
-                self.store.loss.audit
+            let known = if told.election == self.election {
+                self.loss.audit
             } else {
-                self.store.loss.audit_when_read
+                self.loss.audit_when_read
             };
-            let recorded = self
-                .store
-                .loss
-                .record
-                .as_ref()
-                .map_or(0, |record| record.era);
-            (era(told.era), told.audit) > (self.store.era, known)
+            let recorded = self.loss.record.as_ref().map_or(0, |record| record.era);
+            (era(told.era), told.audit) > (self.era, known)
                 || (told.is_unaccepted && era(told.era) > recorded)
         });
         let seen = [
@@ -269,13 +262,13 @@ impl StoreMut<'_> {
             table.map(|table| era(table.era)),
             store.map(|told| era(told.era)),
         ];
-        if let Some(era) = seen.into_iter().flatten().max() {
-            self.notice_loss(era);
-        }
+        seen.into_iter().flatten().max()
     }
+}
 
+impl StoreMut<'_> {
     /// The store has lost changes of this era.
-    pub(super) fn notice_loss(&mut self, era: u16) {
+    pub fn notice_loss(&mut self, era: u16) {
         if era.saturating_add(1) > self.store.wanted_era {
             self.store.wanted_era = era.saturating_add(1);
             let earlier = self.store.loss.unaccepted();

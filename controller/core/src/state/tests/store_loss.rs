@@ -128,6 +128,34 @@ fn a_new_leader_notices_one_lost_audit_record_and_its_successor_knows() {
 }
 
 #[test]
+fn a_leader_that_may_be_deposed_does_not_take_its_successor_for_a_loss() {
+    let told = control::StoreState {
+        election: 99,
+        audit: 8,
+        ..Default::default()
+    };
+    for is_paused in [false, true] {
+        let mut world = World::new();
+        match is_paused {
+            true => world.at += Limits::default().election_ttl,
+            false => world.input(0, Input::StoreLost("no answer in time".into())),
+        }
+        let conn = world.join_with(0, edge(Some(told)));
+        assert_eq!(world.controllers[0].closed[&conn], CloseReason::Outdated);
+        assert!(!world.controllers[0].pushed.contains_key(&conn));
+        assert!(!is_refused(&mut world, "hk-relay-1"), "it knows no more");
+
+        // The successor has written its records, and has ended.
+        world.last_audit = 8;
+        world.lead(0, true);
+        let conn = world.join_with(0, edge(Some(told)));
+        assert!(!world.controllers[0].closed.contains_key(&conn));
+        assert_eq!(query::view_store_loss(world.state()), None);
+        assert!(world.controllers[0].eras.is_empty());
+    }
+}
+
+#[test]
 fn a_stream_keeps_its_generation_when_the_store_loses_the_claim() {
     let mut world = World::new();
     let conn = world.join_with(0, edge(None));

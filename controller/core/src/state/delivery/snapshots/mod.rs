@@ -211,7 +211,7 @@ impl DeliveryMut<'_> {
             && !self.store.awaits_era()
             && !self.store.store_state().is_unaccepted
             && !self.grace.is_running()
-            && self.cx.now.time < self.delivery.lead_until
+            && self.delivery.leads_at(self.cx.now.time)
             && [STREAM_KEYS, RECORDING]
                 .iter()
                 .all(|prefix| supplied.contains(prefix))
