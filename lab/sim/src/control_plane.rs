@@ -122,6 +122,8 @@ pub(crate) struct ControlPlane {
     pub audit: u64,
     /// The store, its era and that number at some earlier time.
     pub backup: Option<(Snapshot, u16, u64)>,
+    /// The store has been emptied or restored.
+    pub was_replaced: bool,
     pub controllers: Vec<Controller>,
     pub next_conn: u64,
     next_ticket: u64,
@@ -185,6 +187,7 @@ impl ControlPlane {
             era: 1,
             audit: 0,
             backup: None,
+            was_replaced: false,
             controllers: controllers.collect(),
             next_conn: 0,
             next_ticket: 0,
@@ -460,7 +463,9 @@ impl World {
                     self.after(wait, world::Event::ControlPlane(event));
                 }
                 Output::RaiseEra(era) => {
-                    let own = controller.election;
+                    let (id, own) = (controller.id.clone(), controller.election);
+                    self.checker
+                        .loss_noticed(&id, self.control_plane.was_replaced);
                     // The store refuses a deposed leader.
                     if self
                         .control_plane

@@ -47,6 +47,7 @@ impl World {
     pub(crate) fn replace_store(&mut self, is_empty: bool, restarts: bool) {
         self.log(format_args!("the store is replaced; empty: {is_empty}"));
         let plane = &mut self.control_plane;
+        plane.was_replaced = true;
         (plane.engine, plane.era, plane.audit) = match plane.backup.as_ref().filter(|_| !is_empty) {
             Some((old, era, audit)) => (
                 Engine::new(

@@ -256,6 +256,15 @@ impl Checker {
             "{who} writes while {leader:?} leads"
         );
     }
+
+    /// A controller reports a loss of the store.
+    pub fn loss_noticed(&self, who: &NodeId, was_replaced: bool) {
+        holds!(
+            Invariant::LossReported,
+            was_replaced,
+            "{who} reports a loss, but the store is whole"
+        );
+    }
 }
 
 impl World {
