@@ -38,3 +38,11 @@ fn a_partial_one_is_explained() {
 fn a_harmless_event_is_not_blamed() {
     is_right_about(Incident::HARMLESS);
 }
+
+/// In this seed a relay changes its upstream for a moment, while its link to the dead relay is down.
+#[test]
+fn a_dead_link_beside_the_path_does_not_explain_a_switch() {
+    let quic = Quic::new(Instant::now(), &Transport::default());
+    let trial = trial(12_002, Incident::OtherRelayDies, &quic);
+    assert_eq!(trial.verdict, Verdict::Right, "{}", trial.diagnosis.summary);
+}

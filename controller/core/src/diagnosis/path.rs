@@ -294,7 +294,7 @@ let advice = match worst.protocol.starts_with("rtmp") { true => "; WHIP copes be
             self.reroute(|span| is_near(span, &link.span, AFTERMATH_MS))
         })?;
         let link = self.worst_link_near(|span| is_near(span, &moved.span, AFTERMATH_MS));
-        let link = link.or_else(|| self.link_left(moved));
+        let link = link.or_else(|| self.link_left(moved).filter(|it| it.from == from));
         let lost_ms = self.lost_ms.max(moved.took_ms.into()).max(1);
         // A path that still delivers is left make before break.
         let has_failed = matches!(&*moved.cause, "silence" | "one_way")
