@@ -258,7 +258,8 @@ let advice = match worst.protocol.starts_with("rtmp") { true => "; WHIP copes be
         })
     }
 
-    /// The slowest move away from a link of the path, with that link's sender.
+    /// The slowest move away from a link of the path, with that link's sender. A move because of a fault further upstream
+    /// counts only if no node has recorded that fault.
     fn reroute(
         &self,
         is_near: impl Fn(&Range<u64>) -> bool,
@@ -271,7 +272,7 @@ let advice = match worst.protocol.starts_with("rtmp") { true => "; WHIP copes be
             let left = || Some(&*self.link_left(it)?.body().from);
             Some((it, hop.map(|(from, _)| from).or_else(left)?))
         });
-        moves.max_by_key(|(it, _)| it.took_ms)
+        moves.max_by_key(|(it, _)| (it.cause != "upstream", it.took_ms))
     }
 
     /// A link that was down where the stream moved. A stream's first record does not have the path before the move.

@@ -189,6 +189,39 @@ fn a_restart_is_blamed_only_for_late_frames() {
 }
 
 #[test]
+fn a_slower_move_downstream_does_not_hide_the_link_that_failed() {
+    let moved = |cause: &str, took_ms| {
+        Body::Failover(Failover {
+            stream: "camera".into(),
+            cause: cause.into(),
+            to: "other".into(),
+            took_ms,
+        })
+    };
+    let down = Body::Link(Link {
+        from: "origin".into(),
+        net: "internet".into(),
+        down_ms: 6_000,
+        ..Link::default()
+    });
+    let mut records = records(|_, _, _| {});
+    for (node, at_ms, span_ms, body) in [
+        ("relay", 20_000, 10_000, down),
+        ("relay", 12_300, 300, moved("silence", 300)),
+        ("edge", 13_300, 1_300, moved("upstream", 1_300)),
+    ] {
+        let record = Row {
+            room: "math".into(),
+            ..Row::new(at_ms, span_ms, None, body)
+        };
+        records.push((node.parse().unwrap(), record));
+    }
+    let why = diagnose(&records, 0..30_000, Some("anna"));
+    assert_eq!(why.cause, Cause::Failover, "{}", why.summary);
+    assert_eq!(why.culprit.unwrap(), "origin → relay");
+}
+
+#[test]
 fn a_camera_that_stops_is_a_fault_unless_a_browser_may_have_turned_it_off() {
     for (protocol, cause) in [("rtmp", Cause::Publisher), ("whip", Cause::None)] {
         let why = lesson(Some("anna"), |_, body| {

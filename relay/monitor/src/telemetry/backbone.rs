@@ -18,8 +18,8 @@ pub struct Backbone {
     sampled_ms: Option<u64>,
     /// By sender and net. `bps` holds bits until the row is taken.
     links: BTreeMap<(String, String), Link>,
-    /// The slowest track of each stream.
-    failovers: BTreeMap<(RoomName, Stream), Row>,
+    /// The slowest track of each stream, by cause: the return to a link must not replace the failover from it.
+    failovers: BTreeMap<(RoomName, Stream, &'static str), Row>,
 }
 
 fn cpu_time() -> Duration {
@@ -51,12 +51,10 @@ impl Backbone {
         }
         for it in self.sampler.failovers() {
             let took_ms = it.taken_at.saturating_since(it.since).as_millis() as u64;
+            let cause = it.failover_cause.map_or("", FailoverCause::as_str);
             let failover = Failover {
                 stream: it.track.stream.to_string(),
-                cause: it
-                    .failover_cause
-                    .map_or("", FailoverCause::as_str)
-                    .to_owned(),
+                cause: cause.to_owned(),
                 to: it.to.to_string(),
                 took_ms: took_ms as u32,
             };
@@ -66,7 +64,7 @@ impl Backbone {
                 Some(&it.track.room),
                 Body::Failover(failover),
             );
-            let key = (it.track.room, it.track.stream);
+            let key = (it.track.room, it.track.stream, cause);
             if self
                 .failovers
                 .get(&key)
