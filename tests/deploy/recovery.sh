@@ -181,11 +181,18 @@ is_restored() {
   made >"$logs/made.after" && ! comm -23 "$logs"/made.{before,after} | grep . && ! grep "lost change" "$logs/made.after"
 }
 
+# accept_loss: the leader reports that `diverge` is lost. Its policy may stay in force until that is accepted.
+accept_loss() {
+  within 90 "the loss is reported" is_loss_reported
+  ctl store accept --reason restored >/dev/null
+}
+is_loss_reported() { [ "$(ctl -o json store show | json 'value.get("store_loss") is not None')" = True ]; }
+
 # restored NAME: fails unless the backbone is as it was saved, and works.
 restored() {
   local name
   within 90 "all nodes are back" is_whole
-  within 60 "the restored backbone equals the saved one" is_restored
+  (within 60 "the restored backbone equals the saved one" is_restored) || { diff "$logs"/made.{before,after} >&2; exit 1; }
   for name in $(machines controller); do
     # shellcheck disable=SC2016 # for the inner shell
     inside "$name" sh -c 'grep -qz OUTBOUND_ALLOW "/proc/$(systemctl show --value -p MainPID longspan-controller)/environ"' ||
@@ -220,6 +227,7 @@ restore_with_the_playbook() {
   wipe etcd "${controllers[@]}"
   lose_history
   play "${restore[@]}"
+  accept_loss
   restored after-etcd
   step "restore etcd and the database"
 
@@ -256,6 +264,8 @@ restore_with_the_manual() {
   for name in $(machines etcd); do members+=("$name=https://$(address "$name"):2380"); done
 
   wipe etcd ctl-tokyo
+  # It may have been etcd's leader.
+  within 60 "etcd accepts a change" ctl room policy math --messages 300 --reason "lost member"
   follow ctl-hk "Replace an etcd member" 1 NAME=ctl-tokyo "PEER_URL=${members[2]#*=}"
   carry ctl-hk ctl-tokyo /root/member.env
   follow ctl-tokyo "Replace an etcd member" 2
@@ -289,6 +299,7 @@ restore_with_the_manual() {
     follow_join "$name" "Replace a controller" "ID=$name" "HOST=$(address "$name")"
   done
   follow "$database_machine" "Restore the database" 1 "URL=$url"
+  accept_loss
   restored after-manual
   step "manual: restore etcd, a controller and the database, and replace the other controllers"
 }
