@@ -259,7 +259,7 @@ let advice = match worst.protocol.starts_with("rtmp") { true => "; WHIP copes be
     }
 
     /// The slowest move away from a link of the path, with that link's sender. A move because of a fault further upstream
-    /// counts only if no node has recorded that fault.
+    /// counts only if there is no other move.
     fn reroute(
         &self,
         is_near: impl Fn(&Range<u64>) -> bool,

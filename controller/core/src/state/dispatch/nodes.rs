@@ -30,6 +30,7 @@ impl State {
         let (id, role) = (join.node.id.clone(), join.node.role);
         if let Some(era) = self.store.era_ahead(&join) {
             let is_sure = self.store.is_up() && self.delivery.leads_at(self.cx.now.time);
+            // The node may know this leader's successor. Below the wanted era, the loss has been noticed already.
             if !is_sure && era >= self.store.wanted_era() {
                 return self.cx.output(Output::Close(conn, CloseReason::Outdated));
             }
