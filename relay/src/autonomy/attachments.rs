@@ -1,4 +1,7 @@
 //! The relays of other edges as those register them, where the directory is outdated or lacks the edge.
+//!
+//! It also lacks the relays behind a border that was closed when the last controller stopped. Their country counts as
+//! unknown, so no room with a residency crosses them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,6 +9,9 @@ use longspan_proto::{control::Registration, ids::NodeId, wire::Role};
 
 use super::{context::Context, io::Output};
 use crate::directory::{Directory, NodeInfo};
+
+/// An edge may register any name, so a relay that is not listed is added only to a shorter list.
+const MAX_RELAYS: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Attachments {
@@ -39,16 +45,16 @@ impl Attachments {
             .rev()
             .filter_map(|relay| NodeId::new(relay).ok())
         {
-            if !relays.contains(&relay)
-                && cx
-                    .directory
-                    .get(&relay)
-                    .is_some_and(|it| it.role == Role::Relay)
-            {
+            let is_relay = match cx.directory.get(&relay) {
+                Some(listed) => listed.role == Role::Relay,
+                None => relays.len() < MAX_RELAYS && relay != edge,
+            };
+            if is_relay && !relays.contains(&relay) {
                 relays.insert(0, relay);
             }
         }
-        if relays.len() > known {
+        let has_unlisted = relays.iter().any(|it| cx.directory.get(it).is_none());
+        if relays.len() > known || (has_unlisted && !self.by_edge.contains_key(&edge)) {
             self.by_edge.insert(edge, relays);
             self.changed(cx);
         }
@@ -72,11 +78,25 @@ impl Attachments {
             .take_if(|(of, _)| !Arc::ptr_eq(of, &directory));
         let (_, completed) = self.completed.get_or_insert_with(|| {
             let mut completed = Directory::clone(&directory);
+            if let Some(any) = directory.nodes.values().next() {
+                for relay in self.by_edge.values().flatten() {
+                    let unlisted = || NodeInfo {
+                        id: relay.clone(),
+                        role: Role::Relay,
+                        country: String::new(),
+                        ..any.clone()
+                    };
+                    completed
+                        .nodes
+                        .entry(relay.clone())
+                        .or_insert_with(unlisted);
+                }
+            }
             for (edge, relays) in &self.by_edge {
                 // An edge that is not listed counts as being where its relay is.
                 if let Some(site) = directory
                     .get(edge)
-                    .or_else(|| directory.get(relays.first()?))
+                    .or_else(|| completed.get(relays.first()?))
                 {
                     let info = NodeInfo {
                         id: edge.clone(),

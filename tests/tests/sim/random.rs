@@ -133,12 +133,30 @@ fn classes_start_without_a_controller() {
     seeds(Size::School, SCHOOL_SEEDS);
 }
 
-/// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372), and a
-/// stream abroad that outlasts a later one (306) or only seems to (258).
+/// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372), a
+/// stream abroad that outlasts a later one (306) or only seems to (258), and an edge that is listed before its relays (274).
 #[test]
 fn classes_continue_through_rare_orders_of_faults() {
-    for seed in share([161, 166, 258, 281, 286, 306, 372]) {
+    for seed in share([161, 166, 258, 274, 281, 286, 306, 372]) {
         one(seed, Size::School);
+    }
+}
+
+/// The leases behind the border have expired by then, so the directory abroad lacks those nodes.
+#[test]
+fn classes_cross_a_border_that_reopens_without_a_controller() {
+    let ops = "15000+45000 close-border 0 0;
+        50000+70000 kill-controller 0 0; 50000+70000 kill-controller 1 0;
+        10000+100000 teach 0 0; 10000+100000 view 3 0;
+        70000+40000 teach 1 1; 70000+40000 view 2 1; 70000+40000 view 3 1;
+        70000+40000 teach 2 3; 70000+40000 view 0 2; 70000+40000 view 2 2";
+    for seed in share(0..asked("SIM_SEEDS").unwrap_or(4)) {
+        let mut plan = Plan::draw(seed, Size::School);
+        plan.ops = Vec::from_iter(ops.split(';').map(|op| op.parse().unwrap()));
+        plan.ops.sort_by_key(|op| op.at);
+        if let Err(failure) = run(&plan) {
+            fail(&plan, failure);
+        }
     }
 }
 
