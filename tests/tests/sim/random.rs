@@ -133,11 +133,12 @@ fn classes_start_without_a_controller() {
     seeds(Size::School, SCHOOL_SEEDS);
 }
 
-/// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372), a
-/// stream abroad that outlasts a later one (306) or only seems to (258), and an edge that is listed before its relays (274).
+/// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372) or
+/// before an edge dies (893), a stream abroad that outlasts a later one (306) or only seems to (258), and an edge that is
+/// listed before its relays (274).
 #[test]
 fn classes_continue_through_rare_orders_of_faults() {
-    for seed in share([161, 166, 258, 274, 281, 286, 306, 372]) {
+    for seed in share([161, 166, 258, 274, 281, 286, 306, 372, 893]) {
         one(seed, Size::School);
     }
 }

@@ -3,7 +3,7 @@
 use longspan_proto::{control::Proposal, ids::Generation};
 
 use super::Grant;
-use crate::state::{Claim, ClaimError, ClaimsMut, resource};
+use crate::state::{Claim, ClaimError, ClaimsMut, nodes::Node, resource};
 
 /// How far an edge's clock may be ahead, in ms. Beyond that the controller chooses the generation.
 const MAX_AHEAD_MS: u64 = 24 * 3_600_000;
@@ -63,7 +63,8 @@ impl ClaimsMut<'_> {
             && claim
                 .proposal
                 .is_some_and(|proposal| proposal.generation <= live.generation.0);
-        let may_replace = live.identity == claim.identity || self.is_decided(claim);
+        let may_replace =
+            live.identity == claim.identity || self.is_decided(claim) || self.is_abandoned(live);
         if claim.is_granted_as(live) || (may_replace && !is_later) {
             return Ok(());
         }
@@ -73,6 +74,15 @@ impl ClaimsMut<'_> {
             origin: live.origin.clone(),
             is_later,
         })
+    }
+
+    /// Whether a stream is live only because the store is lost, which would have ended its edge's lease.
+    fn is_abandoned(&self, stream: &resource::Stream) -> bool {
+        let has_expired = |edge: &Node| {
+            let ttl = edge.lease_ttl(self.cx.limits.lease_ttl);
+            edge.conn.is_none() && edge.last_seen.max(edge.reported) + ttl <= self.cx.now.time
+        };
+        self.store.lost_since().is_some() && self.nodes.get(&stream.origin).is_none_or(has_expired)
     }
 
     /// Another controller may lead while the store is lost, so what this one knows ages like a snapshot.

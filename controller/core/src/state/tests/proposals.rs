@@ -233,6 +233,23 @@ fn a_proposal_is_granted_without_the_store_and_written_later() {
 }
 
 #[test]
+fn without_the_store_a_dead_edges_stream_is_free_after_the_time_of_its_lease() {
+    let (mut world, [hk, sg]) = two_edges();
+    assert_granted(&mut world, HK, "ann", tentative(0));
+    world.input(0, Input::StoreLost("cut".into()));
+    world.input(0, Input::Disconnected(hk));
+    world.advance_with_heartbeats(&[sg], 14);
+    let early = propose(&mut world, SG, "bob", tentative(14));
+    assert!(matches!(early, Err(ClaimError::Held { .. })), "{early:?}");
+    world.advance_with_heartbeats(&[sg], 1);
+    assert_granted(&mut world, SG, "bob", tentative(15));
+
+    world.lead(0, false);
+    world.advance_with_heartbeats(&[sg], 20);
+    assert_eq!(stored(&world), Some(tentative(15).generation));
+}
+
+#[test]
 fn the_next_leader_writes_what_was_granted_without_the_store() {
     let (mut world, _) = two_edges();
     assert_granted(&mut world, HK, "ann", tentative(0));
