@@ -1,7 +1,7 @@
 //! The relays of other edges as those register them, where the directory is outdated or lacks the edge.
 //!
-//! It also lacks the relays behind a border that was closed when the last controller stopped. Their country counts as
-//! unknown, so no room with a residency crosses them.
+//! The directory also lacks the relays behind a border that was closed when the last controller stopped. Their country
+//! counts as unknown, so no room with a residency crosses them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -93,9 +93,10 @@ impl Attachments {
                 }
             }
             for (edge, relays) in &self.by_edge {
-                // An edge that is not listed counts as being where its relay is.
-                if let Some(site) = directory
-                    .get(edge)
+                // An edge that is not listed counts as being where its first listed relay is.
+                if let Some(site) = std::iter::once(edge)
+                    .chain(relays)
+                    .find_map(|node| directory.get(node))
                     .or_else(|| completed.get(relays.first()?))
                 {
                     let info = NodeInfo {
