@@ -443,6 +443,31 @@ fn a_tenants_edge_needs_a_registry_and_gets_only_its_own_rooms() {
 }
 
 #[test]
+fn an_edge_adds_a_bounded_number_of_unlisted_relays_to_the_routes() {
+    let mut country = Country::cut_off();
+    let _student = country.watch(B, "t/math");
+    for round in 0..3 {
+        let registered = control::RegisteredRoom {
+            tenant: "t".into(),
+            room: "math".into(),
+            registrations: vec![control::Registration {
+                edge: "a".into(),
+                attached: (0..100).map(|n| format!("far-{round}-{n}")).collect(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let relay = "relay".parse().unwrap();
+        country.input(B, Input::FromRegistry(relay, registered.into()));
+    }
+    let autonomy = &mut country.nodes[B].0;
+    let directory = autonomy.routing_directory(autonomy.cx.directory.clone());
+    let edge = directory.get(&"a".parse().unwrap()).unwrap();
+    assert_eq!(edge.attached.len(), 16);
+    assert!(directory.nodes.len() <= NAMES.len() + 16);
+}
+
+#[test]
 fn a_removal_outlasts_its_edge_until_it_is_recorded() {
     let mut country = Country::cut_off();
     let restriction = control::Restriction {

@@ -236,6 +236,7 @@ fn a_proposal_is_granted_without_the_store_and_written_later() {
 fn without_the_store_a_dead_edges_stream_is_free_after_the_time_of_its_lease() {
     let (mut world, [hk, sg]) = two_edges();
     assert_granted(&mut world, HK, "ann", tentative(0));
+    world.store_cut = true;
     world.input(0, Input::StoreLost("cut".into()));
     world.input(0, Input::Disconnected(hk));
     world.advance_with_heartbeats(&[sg], 14);
@@ -244,9 +245,30 @@ fn without_the_store_a_dead_edges_stream_is_free_after_the_time_of_its_lease() {
     world.advance_with_heartbeats(&[sg], 1);
     assert_granted(&mut world, SG, "bob", tentative(15));
 
+    world.store_cut = false;
+    world.engine.expire(world.now().time);
     world.lead(0, false);
     world.advance_with_heartbeats(&[sg], 20);
     assert_eq!(stored(&world), Some(tentative(15).generation));
+}
+
+#[test]
+fn without_the_store_an_edge_that_only_a_relay_hears_keeps_its_stream() {
+    let (mut world, [hk, sg]) = two_edges();
+    let relay = world.join_with(0, join("hk-relay-1", 1, 0));
+    assert_granted(&mut world, HK, "ann", tentative(0));
+    world.store_cut = true;
+    world.input(0, Input::StoreLost("cut".into()));
+    world.input(0, Input::Disconnected(hk));
+    for _ in 0..40 {
+        world.receive(relay, NodeMessage::Links(vec![report(HK, 2)]));
+        world.advance_with_heartbeats(&[sg, relay], 1);
+    }
+    let heard = propose(&mut world, SG, "bob", tentative(40));
+    assert!(matches!(heard, Err(ClaimError::Held { .. })), "{heard:?}");
+
+    world.advance_with_heartbeats(&[sg, relay], 15);
+    assert_granted(&mut world, SG, "bob", tentative(55));
 }
 
 #[test]
