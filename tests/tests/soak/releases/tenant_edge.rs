@@ -133,9 +133,11 @@ async fn the_oldest_release_refuses_the_certificate_of_a_tenants_edge() {
     controller.process.signal("TERM");
     controller.process.wait();
     let dir = controller.data.path().join("controller");
-    // That release does not know this key.
-    let settings = fs::read_to_string(dir.join("config.toml")).unwrap();
-    let settings = settings.replace("https_listen", "# https_listen");
+    // That release does not know these keys.
+    let mut settings = fs::read_to_string(dir.join("config.toml")).unwrap();
+    for key in ["https_listen", "new_default_tenant"] {
+        settings = settings.replace(key, &format!("# {key}"));
+    }
     fs::write(dir.join("config.toml"), settings).unwrap();
     let mut command = role_command(&oldest, "controller", &dir);
     command.envs([
