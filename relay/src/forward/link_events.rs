@@ -157,7 +157,7 @@ impl Forwarder {
     }
 
     /// If the link has recovered with a higher cost, or the track was about to move before, the neighbours that were asked
-    /// stay asked.
+    /// stay asked. Tracks that leave a healthy link wait for their turn instead, once the limit on moves is reached.
     fn recovery_becomes_move(&mut self, now: Time, key: track::Key) -> bool {
         let Some(track) = self.tracks.get(key) else {
             return false;
@@ -165,16 +165,15 @@ impl Forwarder {
         let Decision::Migrate(path, cause) = self.selection(now, track).decide() else {
             return false;
         };
-        if !track
-            .upstreams
-            .requests
-            .iter()
-            .any(|request| request.node == path[0])
-        {
+        let mut requests = track.upstreams.requests.iter();
+        let is_asked = requests.any(|request| request.node == path[0]);
+        let is_at_limit = self.moves >= self.config.limits.moves_at_once(self.tracks.len(), false);
+        if !is_asked || (cause.is_none() && is_at_limit) {
             return false;
         }
         self.change_requests(key, |requests| requests.set_purpose(Purpose::Migrate));
         if let Some(track) = self.tracks.get_mut(key) {
+            track.upstreams.migration.urgent = cause.is_some();
             let before = track.upstreams.failover.cause;
             let since = before.map_or(now, |(_, since)| since);
             track.upstreams.failover.cause = cause.map(|cause| (cause, since));

@@ -138,6 +138,26 @@ fn three_times_as_many_tracks_leave_a_degraded_link_at_once() {
     }
 }
 
+#[test]
+fn after_a_brief_fault_only_tracks_on_a_degraded_link_all_keep_moving() {
+    for (is_degraded, moves, urgent) in [(false, 3, 0), (true, 40, 40)] {
+        let (mut core, x, _) = over_x(40);
+        link(&mut core, x, Event::Suspect(WHY));
+        match is_degraded {
+            true => core.input(Input::Cost {
+                peer: x,
+                extra_us: 500_000,
+            }),
+            false => core.routes(&[&["y", "origin"]]),
+        }
+        assert_eq!(core.forwarder.stats().rescues, 40);
+        link(&mut core, x, Event::Up);
+        let (stats, tracks) = (core.forwarder.stats(), core.forwarder.tracks());
+        assert_eq!((stats.moves, stats.rescues), (moves, 0));
+        assert_eq!(tracks.iter().filter(|it| it.urgent).count(), urgent);
+    }
+}
+
 /// Three tracks come from `z`, and this many from `x`. A new table prefers `y` for all: the three are requested there, and the
 /// others wait in the queue.
 fn queued(x_tracks: u64) -> (TestCore, PeerKey) {
