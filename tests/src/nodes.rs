@@ -4,6 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use longspan_proto::{
     ids::{BootId, NodeId, Region, Zone},
+    version,
     wire::Role,
 };
 use longspan_relay::{
@@ -77,8 +78,7 @@ pub fn info(id: &NodeId, role: Role, region: &str, address: SocketAddr) -> NodeI
         http_url: String::new(),
         rtmp_url: String::new(),
         admin_url: String::new(),
-        version: String::new(),
-        features: 0,
+        version: version::RELEASE.to_owned(),
         attached: Vec::new(),
         draining: false,
         cordoned: false,

@@ -281,7 +281,6 @@ fn crates_point_only_where_the_architecture_says() {
                 "api",
                 "lab",
                 "command",
-                "bench",
             ],
         ),
         (
@@ -339,11 +338,10 @@ fn libraries_depend_only_on_each_other_and_on_proto() {
     }
 }
 
-/// `cargo build --no-default-features` gives a server without benches, labs and the simulator.
 #[test]
-fn a_build_without_features_links_no_bench() {
+fn the_server_links_neither_the_benchmarks_nor_the_simulator() {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--package=longspan", "--no-default-features"])
+        .args(["tree", "--package=longspan"])
         .args(["--edges=normal", "--prefix=none", "--offline", "--locked"])
         .current_dir(root())
         .output()

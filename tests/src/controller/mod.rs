@@ -17,6 +17,7 @@ use longspan_proto::{
         Welcome, nodes_server::NodesServer, to_node,
     },
     ids::Generation,
+    version,
 };
 use parking_lot::Mutex;
 use tokio::{runtime, sync::mpsc};
@@ -200,11 +201,13 @@ impl Controller {
             region: "there".into(),
             http_url: OTHER.0.into(),
             rtmp_url: OTHER.1.into(),
+            version: version::RELEASE.into(),
             ..Node::default()
         };
         let nodes = [node.clone(), other].into();
         state.send(to_node::Message::Directory(Directory {
             nodes,
+            backbone_version: version::CURRENT.to_wire(),
             ..Directory::default()
         }));
     }
@@ -246,6 +249,7 @@ impl State {
         }));
         self.send(to_node::Message::Directory(Directory {
             nodes: self.node.iter().cloned().collect(),
+            backbone_version: version::CURRENT.to_wire(),
             ..Directory::default()
         }));
     }

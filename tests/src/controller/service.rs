@@ -1,6 +1,6 @@
 //! Its gRPC service.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::UNIX_EPOCH};
 
 use longspan_proto::{
     LEADER_METADATA,
@@ -170,6 +170,11 @@ impl Nodes for Service {
     }
 
     async fn ping(&self, _: Request<PingRequest>) -> Reply<PingReply> {
-        Ok(Response::new(PingReply::default()))
+        let now = UNIX_EPOCH.elapsed().expect("a clock after 1970");
+        let unix_ms = now.as_millis() as u64;
+        Ok(Response::new(PingReply {
+            unix_ms,
+            ..PingReply::default()
+        }))
     }
 }

@@ -72,7 +72,7 @@ fn with(mut object: Value, more: Value) -> Value {
     object
 }
 
-pub fn node(id: &str, more: Value) -> Value {
+fn node(id: &str, more: Value) -> Value {
     let node = json!({
         "id": id, "role": "relay", "boot": "01", "region": "hk", "zone": "hk", "country": "HK", "city": "",
         "lat": 22.3, "lon": 114.2, "quic": [], "http": "", "rtmp": "", "admin": "", "version": "0.1.0",
@@ -299,7 +299,7 @@ fn status_at_a_follower_lists_problems_by_severity() {
         }
         "/links" => {
             let links = [
-                link("a", "b", json!({"loss": 0.02})),
+                link("a", "b", json!({"loss": 0.02, "state": "lossy"})),
                 link("b", "a", json!({"loss": 0.019})),
                 link("b", "a", json!({"net": "leased", "up": false})),
                 link(
@@ -319,8 +319,7 @@ fn status_at_a_follower_lists_problems_by_severity() {
                 json!([with(group.clone(), json!({"rooms": 0})), group]),
             )
         }
-        "/rooms" => (200, json!([])),
-        // As before `/controllers` existed.
+        "/rooms" | "/keys" => (200, json!([])),
         _ => error(404, "not_found", "no such route"),
     });
     let expected = "\
@@ -340,12 +339,9 @@ warning   node a               certificate expires in 5 h
 warning   link a → b           2.0 % packet loss
 info      node a               cordoned (ann: cables)
 ";
-    assert_eq!(follower(Some(leader.0.clone())).output("status"), expected);
-    let older = leader.json("status");
-    assert_eq!(
-        (&older["controllers"], &older["nodes"]["up"]),
-        (&json!([]), &json!(2))
-    );
+    let follower = follower(Some(leader.0.clone()));
+    assert_eq!(follower.output("status"), expected);
+    assert_eq!(follower.json("status")["nodes"]["up"], 2);
 }
 
 #[test]
@@ -360,6 +356,7 @@ fn status_names_the_controllers_and_nodes_that_are_behind() {
             let one = |id, version| node(id, json!({"version": version}));
             (200, json!([one("a", "0.1.0"), one("b", "0.2.0")]))
         }
+        "/version" => error(404, "not_found", "no such route"),
         _ => (200, json!([])),
     });
     let expected = [
@@ -450,7 +447,8 @@ fn link_states_and_node_warnings_are_shown() {
             ];
             (200, json!(links))
         }
-        "/groups" | "/rooms" => (200, json!([])),
+        "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
+        "/groups" | "/rooms" | "/keys" => (200, json!([])),
         _ => error(404, "not_found", "no such route"),
     });
     let expected = [

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{
     refused,
-    responses::{Controller, assert_lines, error, node},
+    responses::{Controller, assert_lines, error},
     run,
 };
 use crate::kit::command::longspan;
@@ -72,17 +72,14 @@ fn participants_are_listed_from_all_pages() {
 }
 
 #[test]
-fn status_warns_of_older_versions_and_of_keys() {
+fn status_warns_of_keys() {
     let status = |keys: (u16, Value)| {
         let controller = Controller::start(move |path| match path {
-            "/controllers" => {
-                let older = json!({"id": "c2", "url": "", "lacks": ["events"]});
-                (200, json!({"leader": "c1", "controllers": [older]}))
-            }
-            "/nodes" => {
-                let older = |id| node(id, json!({"lacks": ["room_control"]}));
-                (200, json!([older("a"), node("b", json!({})), older("c")]))
-            }
+            "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
+            "/version" => (
+                200,
+                json!({"version": "0.10", "target": "0.10", "hold": null, "behind": []}),
+            ),
             "/keys" => keys.clone(),
             _ => (200, json!([])),
         });
@@ -95,8 +92,6 @@ fn status_warns_of_older_versions_and_of_keys() {
     let unbound = key("old", None, &["signs for any tenant"]);
     let failing = key("idp", Some("school"), &["cannot be refreshed: \x1b[2J"]);
     let expected = [
-        "warning feature events held back by 1 older controller; upgrade c2",
-        "warning feature room_control held back by 2 older nodes; upgrade a, c",
         "warning key old signs for any tenant",
         r"warning key idp cannot be refreshed: \u{1b}[2J",
     ];
@@ -106,10 +101,8 @@ fn status_warns_of_older_versions_and_of_keys() {
     assert_lines(&out, &["warning key old differs"]);
     let out = status(error(503, "unavailable", "cannot decrypt"));
     assert_lines(&out, &["warning signing keys cannot decrypt"]);
-    for keys in [(200, json!([unbound])), error(404, "not_found", "no route")] {
-        let out = status(keys);
-        assert!(!out.contains("key"), "{out}");
-    }
+    let out = status((200, json!([unbound])));
+    assert!(!out.contains("key"), "{out}");
 }
 
 #[test]

@@ -3,8 +3,7 @@
 //! * `load`: lessons, or as much as goes.
 //! * `link`: lessons through the forwarding core and FEC; `narrow`: on links that have little room for them.
 //!
-//! Everything random comes from a seed; `longspan bench lessons` measures the same with real
-//! processes.
+//! Everything random comes from a seed.
 
 mod link;
 mod load;

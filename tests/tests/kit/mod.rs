@@ -8,6 +8,5 @@ pub mod flv;
 pub mod media;
 pub mod member;
 pub mod namespace;
-pub mod releases;
 pub mod rtmp;
 pub mod webrtc;

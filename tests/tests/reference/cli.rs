@@ -11,16 +11,11 @@ const INTRODUCTION: &str = "\
 
 Every command has `--help`. The options under `longspan` are global, and are not repeated for each command.
 [Inspect and control a backbone](../operator/operations.md) shows how to connect to a controller, and lists the exit codes.
-
-`longspan bench`, and `longspan lab run`, `exec` and `selftest`, are only in a build with the feature `bench`, not in the
-packages. For the options of a [benchmark](../benchmarks.md), see its `--help`.
 ";
 
 #[test]
 fn the_cli_reference_is_up_to_date() {
-    let mut commands = help::all();
-    // Their help depends on Cargo features.
-    commands.retain(|command| !command.name.starts_with("longspan bench "));
+    let commands = help::all();
     let mut page = INTRODUCTION.to_owned();
     for command in &commands {
         describe(command, &commands, &mut page);
@@ -37,10 +32,7 @@ fn describe(command: &Help, all: &[Help], page: &mut String) {
     let code = |entry: &Entry| format!("`{}`", entry.syntax);
     table(page, "Command", &command.commands, |subcommand| {
         let name = format!("{name} {}", subcommand.syntax);
-        match all.iter().any(|other| other.name == name) {
-            true => format!("[{}](#{})", code(subcommand), name.replace(' ', "-")),
-            false => code(subcommand),
-        }
+        format!("[{}](#{})", code(subcommand), name.replace(' ', "-"))
     });
     table(page, "Argument", &command.arguments, code);
     let root = &all[0];

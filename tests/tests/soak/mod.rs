@@ -2,4 +2,3 @@
 
 mod autonomy;
 mod bench;
-mod releases;

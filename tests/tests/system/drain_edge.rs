@@ -257,54 +257,58 @@ async fn its_members_move_and_lose_and_repeat_nothing() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn its_publisher_stays_its_viewer_has_until_the_deadline_and_the_last_edge_is_kept() {
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
-    let (hk, sg) = (backbone.region("hk"), backbone.region("sg"));
-    let _publisher = media::publish(&format!("{}/live/class/teacher", hk.rtmp), None);
-    let open = async |http: &str| {
-        let url = format!("{http}/live/class/teacher.flv");
-        Viewer::once_live(&url).await
-    };
-    let (mut near, mut far) = (open(&hk.http).await, open(&sg.http).await);
-    runs_on(&mut near, 1_000).await;
-    runs_on(&mut far, 1_000).await;
+mod soak {
+    use super::*;
 
-    let args = [
-        "node",
-        "drain",
-        &hk.edge,
-        "--reason",
-        "new disks",
-        "--deadline",
-        "3s",
-    ];
-    let draining = beside(&backbone, &args);
-    let watching = async {
-        loop {
-            runs_on(&mut far, 1_000).await;
-        }
-    };
-    let (code, out, errors) = tokio::select! {
-        never = watching => never,
-        ended = draining => ended.expect("it ends"),
-    };
-    assert_eq!(code, 1, "{out}{errors}");
-    let left = "0 members, 0 viewers, 1 publisher (publishers stay until they disconnect)";
-    assert!(errors.contains(left), "{out}{errors}");
-    assert!(out.contains("1 viewer, 1 publisher"), "{out}");
-    runs_on(&mut far, 1_000).await;
-    assert_eq!(state(&backbone, &hk.edge).await["state"], "draining");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn its_publisher_stays_its_viewer_has_until_the_deadline_and_the_last_edge_is_kept() {
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
+        let (hk, sg) = (backbone.region("hk"), backbone.region("sg"));
+        let _publisher = media::publish(&format!("{}/live/class/teacher", hk.rtmp), None);
+        let open = async |http: &str| {
+            let url = format!("{http}/live/class/teacher.flv");
+            Viewer::once_live(&url).await
+        };
+        let (mut near, mut far) = (open(&hk.http).await, open(&sg.http).await);
+        runs_on(&mut near, 1_000).await;
+        runs_on(&mut far, 1_000).await;
 
-    let refused = backbone.run(&["node", "drain", &sg.edge, "--reason", "too", "--detach"]);
-    assert_ne!(refused.0, 0, "{refused:?}");
-    let why = format!(
-        "no other edge can accept the clients of {}: {} is also draining",
-        sg.edge, hk.edge
-    );
-    assert!(refused.2.contains(&why), "{refused:?}");
-    let cordoned = backbone.run(&["node", "cordon", &sg.edge, "--reason", "too"]);
-    assert_eq!(cordoned.0, 0, "{cordoned:?}");
-    assert_eq!(state(&backbone, &sg.edge).await["state"], "cordoned");
-    runs_on(&mut far, 1_000).await;
+        let args = [
+            "node",
+            "drain",
+            &hk.edge,
+            "--reason",
+            "new disks",
+            "--deadline",
+            "3s",
+        ];
+        let draining = beside(&backbone, &args);
+        let watching = async {
+            loop {
+                runs_on(&mut far, 1_000).await;
+            }
+        };
+        let (code, out, errors) = tokio::select! {
+            never = watching => never,
+            ended = draining => ended.expect("it ends"),
+        };
+        assert_eq!(code, 1, "{out}{errors}");
+        let left = "0 members, 0 viewers, 1 publisher (publishers stay until they disconnect)";
+        assert!(errors.contains(left), "{out}{errors}");
+        assert!(out.contains("1 viewer, 1 publisher"), "{out}");
+        runs_on(&mut far, 1_000).await;
+        assert_eq!(state(&backbone, &hk.edge).await["state"], "draining");
+
+        let refused = backbone.run(&["node", "drain", &sg.edge, "--reason", "too", "--detach"]);
+        assert_ne!(refused.0, 0, "{refused:?}");
+        let why = format!(
+            "no other edge can accept the clients of {}: {} is also draining",
+            sg.edge, hk.edge
+        );
+        assert!(refused.2.contains(&why), "{refused:?}");
+        let cordoned = backbone.run(&["node", "cordon", &sg.edge, "--reason", "too"]);
+        assert_eq!(cordoned.0, 0, "{cordoned:?}");
+        assert_eq!(state(&backbone, &sg.edge).await["state"], "cordoned");
+        runs_on(&mut far, 1_000).await;
+    }
 }

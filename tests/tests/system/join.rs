@@ -225,6 +225,19 @@ async fn a_token_that_opens_nothing_says_why() {
         ..fresh
     };
     refused(&other_ca, "belong to different backbones");
+
+    let created = controller.run(&["tenant", "create", "north"]);
+    created.expect("a tenant");
+    for (options, why) in [
+        ("relay --tenant north", "only edges"),
+        ("edge --tenant west", "not found"),
+        ("edge --tenant north --serves 10.0.0.0/33", "CIDR block"),
+    ] {
+        let line = format!("token create --region sg --role {options}");
+        let error = controller.run(&Vec::from_iter(line.split(' ')));
+        let error = error.expect_err("no token");
+        assert!(error.contains(why), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

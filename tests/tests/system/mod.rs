@@ -1,4 +1,6 @@
 //! `dev/test --system`: real processes and servers, stored data, and the upgrade from the previous release.
+//!
+//! Each capability has one test here. Its variants are in a module `soak` beside that test, which `dev/soak variants` runs.
 
 pub mod autonomy;
 mod backend;
@@ -24,15 +26,14 @@ mod residency;
 pub mod restream;
 mod revoke;
 mod roles;
+mod soak;
 mod start;
 mod status;
 mod steering;
-mod stop;
 mod store;
 mod stored_data;
 pub mod tenants;
 pub mod transcoding;
 mod up;
-pub mod upgrade;
-mod usage;
+mod upgrade;
 pub mod webrtc_limits;

@@ -150,19 +150,23 @@ async fn a_room_moves_to_and_fro_and_its_members_talk_on() {
     assert_eq!(a[..length], b[..length]);
 }
 
-/// What a script sees of a move.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_detached_move_is_told_as_json_and_ends() {
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
-    let http = backbone.region("hk").http;
-    let _member = Member::join(&http, "talk", &"0a".repeat(16)).await;
-    let args = ["--region", "sg", "--reason", "x", "--detach", "-o", "json"];
-    let (code, told) = move_room(&backbone, &args).await;
-    assert_eq!(code, 0, "{told}");
-    let begun: Value = serde_json::from_str(&told).unwrap_or_else(|e| panic!("{e}: {told}"));
-    let room = eventually("the room is there", async || {
-        let room = backbone.api("/api/v1/rooms/talk").await;
-        (room["group"] == begun["to"]).then_some(room)
-    });
-    assert_eq!(room.await["last_move"]["word"], begun["word"]);
+mod soak {
+    use super::*;
+
+    /// What a script sees of a move.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_detached_move_is_told_as_json_and_ends() {
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
+        let http = backbone.region("hk").http;
+        let _member = Member::join(&http, "talk", &"0a".repeat(16)).await;
+        let args = ["--region", "sg", "--reason", "x", "--detach", "-o", "json"];
+        let (code, told) = move_room(&backbone, &args).await;
+        assert_eq!(code, 0, "{told}");
+        let begun: Value = serde_json::from_str(&told).unwrap_or_else(|e| panic!("{e}: {told}"));
+        let room = eventually("the room is there", async || {
+            let room = backbone.api("/api/v1/rooms/talk").await;
+            (room["group"] == begun["to"]).then_some(room)
+        });
+        assert_eq!(room.await["last_move"]["word"], begun["word"]);
+    }
 }

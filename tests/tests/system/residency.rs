@@ -77,36 +77,6 @@ async fn a_lesson_goes_around_a_country_that_it_may_not_cross() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_residency_is_warned_of_counted_as_lost_and_undone() {
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
-    let run = |line: &str| backbone.run(&Vec::from_iter(line.split_whitespace()));
-    let _publisher = publish(&backbone, "hk", "class");
-    let viewer = view(&backbone, "sg", "class").await;
-    continues(&viewer).await;
-    let wrong = "room policy class --residency JP --force --detach";
-    eventually("the controller knows the viewer", async || {
-        run(&format!("{wrong} --dry-run"))
-            .2
-            .contains("stops 1 running class")
-    })
-    .await;
-    let (code, _, warning) = run(&format!("{wrong} --reason mistake"));
-    assert_eq!(code, 0, "{warning}");
-    eventually("the share falls", async || {
-        let status: Value = serde_json::from_str(&run("status -o json").1).unwrap();
-        status["on_time"]["video"]
-            .as_f64()
-            .is_some_and(|share| share < 0.8)
-    })
-    .await;
-    let undo = warning
-        .lines()
-        .find_map(|line| line.split_once("to undo it: longspan "));
-    assert_eq!(run(undo.expect(&warning).1).0, 0);
-    continues(&view(&backbone, "sg", "class").await).await;
-}
-
 /// Sends numbers, each when the one before has come back, and a last one after `stop`. Each must come back once.
 async fn talk(mut member: Member, who: u64, stop: watch::Receiver<bool>) {
     for n in 1.. {
@@ -267,4 +237,38 @@ async fn the_scope_all_takes_a_running_class_out_of_a_country_and_the_audit_show
     let is_named =
         |line: &str| line.starts_with("hk-relay-1") && line.contains("could not be read");
     assert!(told.lines().any(is_named), "{told}");
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_wrong_residency_is_warned_of_counted_as_lost_and_undone() {
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
+        let run = |line: &str| backbone.run(&Vec::from_iter(line.split_whitespace()));
+        let _publisher = publish(&backbone, "hk", "class");
+        let viewer = view(&backbone, "sg", "class").await;
+        continues(&viewer).await;
+        let wrong = "room policy class --residency JP --force --detach";
+        eventually("the controller knows the viewer", async || {
+            run(&format!("{wrong} --dry-run"))
+                .2
+                .contains("stops 1 running class")
+        })
+        .await;
+        let (code, _, warning) = run(&format!("{wrong} --reason mistake"));
+        assert_eq!(code, 0, "{warning}");
+        eventually("the share falls", async || {
+            let status: Value = serde_json::from_str(&run("status -o json").1).unwrap();
+            status["on_time"]["video"]
+                .as_f64()
+                .is_some_and(|share| share < 0.8)
+        })
+        .await;
+        let undo = warning
+            .lines()
+            .find_map(|line| line.split_once("to undo it: longspan "));
+        assert_eq!(run(undo.expect(&warning).1).0, 0);
+        continues(&view(&backbone, "sg", "class").await).await;
+    }
 }

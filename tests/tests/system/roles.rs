@@ -37,6 +37,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (OPERATE, "cordon_node uncordon_node drain_node undrain_node revoke_node remove_node"),
     (READ, "list_tariffs list_limits get_outages get_capacity get_redundancy"),
     (ADMINISTER, "accept_store recover_group"),
+    (READ, "get_version"),
+    (OPERATE, "hold_version release_version"),
     (OPERATE, "set_tariff remove_tariff"),
     (OPERATE, "cordon_link uncordon_link set_link_cost set_link_price pin_route unpin_route move_room"),
     (ADMINISTER, "unrevoke_node create_tenant set_tenant remove_tenant bind_key"),

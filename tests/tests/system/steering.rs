@@ -116,26 +116,6 @@ async fn three_times_an_edges_limit_ask_it_at_once_and_all_are_served() {
     .await;
 }
 
-/// The limit is so low that the sample lesson and this test's requests exceed it.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_edge_at_its_cpu_limit_refuses_viewers_and_reports_that_it_is_full() {
-    let env = [
-        ("LONGSPAN_OVERLOAD_CPU_PERCENT", "0.001"),
-        ("LONGSPAN_OVERLOAD_DELAY_MS", "0"),
-    ];
-    let backbone = Backbone::start_with(&["--regions", "hk"], &env);
-    let url = format!("{}/live/lesson/teacher.flv", backbone.region("hk").http);
-    eventually("a refusal", async || {
-        let response = send("GET", &url, &[]).await;
-        let is_refused =
-            response.status() == 503 && json_of(response).await["error"] == "overloaded";
-        let load = loads(&backbone).await.pop()?;
-        (is_refused && load["viewers"].is_u64() && load["max_viewers"] == load["viewers"])
-            .then_some(())
-    })
-    .await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redirect_leads_to_the_users_edge_and_allows_what_the_token_does() {
     let env = [
@@ -230,24 +210,48 @@ async fn a_redirect_leads_to_the_users_edge_and_allows_what_the_token_does() {
     assert_eq!(error(&fresh).await, "removed");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_steered_to_an_edge_whose_public_url_does_not_lead_to_it() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
-    let listener = listener.expect("a free port");
-    let url = format!("http://{}", listener.local_addr().expect("an address"));
-    let server = tokio::spawn(axum::serve(listener, axum::Router::new()).into_future());
-    let env = [("LONGSPAN_HTTP_PUBLIC_URL", &*url)];
-    let backbone = Backbone::start_with(&["--no-sample", "--regions", "hk,sg"], &env);
-    eventually("the failed checks", async || {
-        let has_failed =
-            |load: &Value| load["url_error"] == "it leads to no edge (status 404 Not Found)";
-        loads(&backbone).await.iter().all(has_failed)
-    })
-    .await;
-    let hk = backbone.region("hk").http;
-    let stays = send("GET", &format!("{hk}/go/live/a/b.flv?track=low"), &[]).await;
-    assert_eq!(location(&stays), "../../../live/a/b.flv?track=low");
-    let listed = json_of(send("GET", &format!("{hk}/edges"), &[]).await).await;
-    assert_eq!(listed.as_array().map(Vec::len), Some(2));
-    server.abort();
+mod soak {
+    use super::*;
+
+    /// The limit is so low that the sample lesson and this test's requests exceed it.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_edge_at_its_cpu_limit_refuses_viewers_and_reports_that_it_is_full() {
+        let env = [
+            ("LONGSPAN_OVERLOAD_CPU_PERCENT", "0.001"),
+            ("LONGSPAN_OVERLOAD_DELAY_MS", "0"),
+        ];
+        let backbone = Backbone::start_with(&["--regions", "hk"], &env);
+        let url = format!("{}/live/lesson/teacher.flv", backbone.region("hk").http);
+        eventually("a refusal", async || {
+            let response = send("GET", &url, &[]).await;
+            let is_refused =
+                response.status() == 503 && json_of(response).await["error"] == "overloaded";
+            let load = loads(&backbone).await.pop()?;
+            (is_refused && load["viewers"].is_u64() && load["max_viewers"] == load["viewers"])
+                .then_some(())
+        })
+        .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn nobody_is_steered_to_an_edge_whose_public_url_does_not_lead_to_it() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
+        let listener = listener.expect("a free port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let server = tokio::spawn(axum::serve(listener, axum::Router::new()).into_future());
+        let env = [("LONGSPAN_HTTP_PUBLIC_URL", &*url)];
+        let backbone = Backbone::start_with(&["--no-sample", "--regions", "hk,sg"], &env);
+        eventually("the failed checks", async || {
+            let has_failed =
+                |load: &Value| load["url_error"] == "it leads to no edge (status 404 Not Found)";
+            loads(&backbone).await.iter().all(has_failed)
+        })
+        .await;
+        let hk = backbone.region("hk").http;
+        let stays = send("GET", &format!("{hk}/go/live/a/b.flv?track=low"), &[]).await;
+        assert_eq!(location(&stays), "../../../live/a/b.flv?track=low");
+        let listed = json_of(send("GET", &format!("{hk}/edges"), &[]).await).await;
+        assert_eq!(listed.as_array().map(Vec::len), Some(2));
+        server.abort();
+    }
 }

@@ -110,48 +110,52 @@ async fn records_follow_leases_and_a_lost_store_disturbs_nothing() {
     assert!(Path::new(backbone.data()).is_dir());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_etcd_that_is_not_there_is_named_and_tried_again() {
-    const TOKEN: &str = "0123456789abcdef";
-    let mut etcd = Etcd::prepare();
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let (api, log) = (free_address(), folder.path().join("log.txt"));
-    fs::write(folder.path().join("token"), TOKEN).expect("written");
-    let config = format!(
-        "[controller]\nid = \"controller-1\"\ngrpc_listen = \"127.0.0.1:0\"\nhttp_listen = \"{api}\"\n\
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_etcd_that_is_not_there_is_named_and_tried_again() {
+        const TOKEN: &str = "0123456789abcdef";
+        let mut etcd = Etcd::prepare();
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let (api, log) = (free_address(), folder.path().join("log.txt"));
+        fs::write(folder.path().join("token"), TOKEN).expect("written");
+        let config = format!(
+            "[controller]\nid = \"controller-1\"\ngrpc_listen = \"127.0.0.1:0\"\nhttp_listen = \"{api}\"\n\
          [store]\nkind = \"etcd\"\nendpoints = [\"{}\"]\n\
          [admin]\nlisten = \"127.0.0.1:0\"\ntoken_file = \"token\"\n",
-        etcd.client
-    );
-    fs::write(folder.path().join("controller.toml"), config).expect("written");
-    let mut command = Command::new(binary());
-    command
-        .args(["controller", "--config", "controller.toml"])
-        .current_dir(folder.path())
-        .stdin(Stdio::null())
-        .stderr(File::create(&log).expect("a log"));
-    let mut controller = Process::spawn("longspan controller", &mut command);
+            etcd.client
+        );
+        fs::write(folder.path().join("controller.toml"), config).expect("written");
+        let mut command = Command::new(binary());
+        command
+            .args(["controller", "--config", "controller.toml"])
+            .current_dir(folder.path())
+            .stdin(Stdio::null())
+            .stderr(File::create(&log).expect("a log"));
+        let mut controller = Process::spawn("longspan controller", &mut command);
 
-    // It says which etcd, again and again, and so does whoever asks it.
-    let tries = || {
-        let said = fs::read_to_string(&log).unwrap_or_default();
-        let lines = said.lines().filter(|line| line.contains("retrying"));
-        lines.filter(|line| line.contains(&etcd.client)).count()
-    };
-    eventually("it tries again", async || tries() >= 2).await;
-    let url = format!("http://{api}/api/v1/nodes");
-    let answer = http::get_as(&url, Some(TOKEN)).await.expect("an answer");
-    let body = answer.text().into_owned();
-    assert_eq!(answer.status, 503, "{body}");
-    assert!(body.contains(&etcd.client), "{body}");
-    assert!(controller.is_running());
+        // It says which etcd, again and again, and so does whoever asks it.
+        let tries = || {
+            let said = fs::read_to_string(&log).unwrap_or_default();
+            let lines = said.lines().filter(|line| line.contains("retrying"));
+            lines.filter(|line| line.contains(&etcd.client)).count()
+        };
+        eventually("it tries again", async || tries() >= 2).await;
+        let url = format!("http://{api}/api/v1/nodes");
+        let answer = http::get_as(&url, Some(TOKEN)).await.expect("an answer");
+        let body = answer.text().into_owned();
+        assert_eq!(answer.status, 503, "{body}");
+        assert!(body.contains(&etcd.client), "{body}");
+        assert!(controller.is_running());
 
-    // No restart is needed once it is there.
-    etcd.run();
-    eventually("it leads", async || {
-        let answer = http::get_as(&url, Some(TOKEN)).await.ok()?;
-        (answer.status == 200).then_some(())
-    })
-    .await;
-    assert!(holds(&etcd.keys(), "/longspan/v1/election"));
+        // No restart is needed once it is there.
+        etcd.run();
+        eventually("it leads", async || {
+            let answer = http::get_as(&url, Some(TOKEN)).await.ok()?;
+            (answer.status == 200).then_some(())
+        })
+        .await;
+        assert!(holds(&etcd.keys(), "/longspan/v1/election"));
+    }
 }

@@ -7,8 +7,9 @@
 //!
 //! * `v1` continues `48ceaba` with the clock set to 2080. It has no certificates, and relative paths in its configurations.
 //! * The others are named for the commit that wrote them, and are opened with the clock set back. `e32e0c8` has a stream
-//!   key in `stream-key.txt`, and `4372360` and `1937b12` describe themselves in `expected.json`.
+//!   key in `stream-key.txt`, and the later ones describe themselves in `expected.json`.
 
+mod autonomy;
 mod classes;
 mod platform;
 

@@ -98,6 +98,10 @@ async fn json(backbone: &Backbone) -> Result<(), String> {
     let key = read(backbone, create, &mut found);
     let revoke = format!("key stream revoke {}", key["id"].as_str().expect("an id"));
     read(backbone, &revoke, &mut found);
+    read(backbone, "version hold --reason test", &mut found);
+    let version = backbone.api("/api/v1/version").await;
+    fields::add("GET /api/v1/version", &version, &mut found);
+    read(backbone, "version release", &mut found);
     for change in CHANGES {
         // The policy gives the running stream the paths of a new class, which have never moved.
         if change.starts_with("room policy") {

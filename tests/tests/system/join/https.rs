@@ -51,66 +51,6 @@ async fn the_cli_trusts_the_ca_of_its_backbone_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_with_its_own_ca_is_set_from_another_machine() {
-    let issue = |name: &str| {
-        let mut params = rcgen::CertificateParams::new(["db.eu-1.example".into()]).unwrap();
-        let name = format!("Amazon RDS {name} Root CA");
-        params
-            .distinguished_name
-            .push(rcgen::DnType::CommonName, name);
-        let key = rcgen::KeyPair::generate().unwrap();
-        (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
-    };
-    let (ca, key) = issue("eu-1");
-    let (controller, postgres) =
-        tokio::join!(Controller::start(), Postgres::start(Some((&ca, &key))));
-    let dir = controller.data.path();
-    let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
-    let own = "controller/ca.pem";
-    write("db.pem", &ca);
-    write(
-        "both.pem",
-        &(std::fs::read_to_string(dir.join(own)).unwrap() + &ca),
-    );
-    write("global.pem", &(issue("us-1").0.repeat(100) + &ca));
-    let set = |variable: &str, query: &str, options: &str| {
-        let url = postgres.url() + "?host=db.eu-1.example&hostaddr=127.0.0.1";
-        write("url", &format!("psql '{url}&{query}'"));
-        let line = format!(
-            "--data-dir elsewhere --token-file controller/admin-token --controller https://{} database set \
-             --url-file url {options}",
-            controller.https
-        );
-        let mut command = longspan(&["-o", "json"]);
-        command.current_dir(dir).env("LONGSPAN_CA_FILE", variable);
-        json_or_errors(command.args(line.split_whitespace()))
-    };
-    let why = set(own, "", "").expect_err("not trusted");
-    assert!(why.contains("--database-ca-file"), "{why}");
-    for (variable, query, options) in [
-        (own, "", "--database-ca-file db.pem"),
-        (own, "", "--ca-file db.pem"),
-        (own, "sslrootcert=global.pem", ""),
-        (own, "sslmode=no-verify", ""),
-        ("db.pem", "", "--ca-file both.pem"),
-        ("both.pem", "", ""),
-    ] {
-        let state = set(variable, query, options).map(|it| it["state"].clone());
-        assert_eq!(
-            state,
-            Ok("connected".into()),
-            "{variable} {query} {options}"
-        );
-    }
-    postgres.query("GRANT SELECT ON longspan_history TO PUBLIC");
-    let shown = set(own, "sslrootcert=db.pem", "").unwrap();
-    assert!(
-        shown["problem"].to_string().contains("FROM PUBLIC"),
-        "{shown}"
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_second_controller_on_the_machine_starts_without_the_port() {
     let first = Controller::start().await;
     let dir = first.data.path().join("second");
@@ -177,4 +117,68 @@ async fn a_change_goes_to_one_controller_that_has_a_leader() {
     ));
     let why = why.expect_err("none responds");
     assert_eq!(why.matches(&dead.to_string()).count(), 2, "{why}");
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_database_with_its_own_ca_is_set_from_another_machine() {
+        let issue = |name: &str| {
+            let mut params = rcgen::CertificateParams::new(["db.eu-1.example".into()]).unwrap();
+            let name = format!("Amazon RDS {name} Root CA");
+            params
+                .distinguished_name
+                .push(rcgen::DnType::CommonName, name);
+            let key = rcgen::KeyPair::generate().unwrap();
+            (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
+        };
+        let (ca, key) = issue("eu-1");
+        let (controller, postgres) =
+            tokio::join!(Controller::start(), Postgres::start(Some((&ca, &key))));
+        let dir = controller.data.path();
+        let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
+        let own = "controller/ca.pem";
+        write("db.pem", &ca);
+        write(
+            "both.pem",
+            &(std::fs::read_to_string(dir.join(own)).unwrap() + &ca),
+        );
+        write("global.pem", &(issue("us-1").0.repeat(100) + &ca));
+        let set = |variable: &str, query: &str, options: &str| {
+            let url = postgres.url() + "?host=db.eu-1.example&hostaddr=127.0.0.1";
+            write("url", &format!("psql '{url}&{query}'"));
+            let line = format!(
+                "--data-dir elsewhere --token-file controller/admin-token --controller https://{} database set \
+             --url-file url {options}",
+                controller.https
+            );
+            let mut command = longspan(&["-o", "json"]);
+            command.current_dir(dir).env("LONGSPAN_CA_FILE", variable);
+            json_or_errors(command.args(line.split_whitespace()))
+        };
+        let why = set(own, "", "").expect_err("not trusted");
+        assert!(why.contains("--database-ca-file"), "{why}");
+        for (variable, query, options) in [
+            (own, "", "--database-ca-file db.pem"),
+            (own, "", "--ca-file db.pem"),
+            (own, "sslrootcert=global.pem", ""),
+            (own, "sslmode=no-verify", ""),
+            ("db.pem", "", "--ca-file both.pem"),
+            ("both.pem", "", ""),
+        ] {
+            let state = set(variable, query, options).map(|it| it["state"].clone());
+            assert_eq!(
+                state,
+                Ok("connected".into()),
+                "{variable} {query} {options}"
+            );
+        }
+        postgres.query("GRANT SELECT ON longspan_history TO PUBLIC");
+        let shown = set(own, "sslrootcert=db.pem", "").unwrap();
+        assert!(
+            shown["problem"].to_string().contains("FROM PUBLIC"),
+            "{shown}"
+        );
+    }
 }

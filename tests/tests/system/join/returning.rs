@@ -81,32 +81,6 @@ async fn a_node_returns_by_itself_for_90_days_and_later_with_a_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_clock_is_reported_and_its_correction_needs_no_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("clock");
-    let set_clock = |offset| set_clock(&file, offset);
-    set_clock("+8h");
-    let mut controller = Controller::start_with(clock(&file)).await;
-    set_clock("+0");
-    eventually("a machine with the right time can join", async || {
-        let (machine, token) = (tempfile::tempdir().unwrap(), controller.token(&[]));
-        controller.join_in(machine.path(), &token, &[]).is_ok()
-    })
-    .await;
-    let machine = Machine::new("relay").join(&controller, &[], &["--name", "r"]);
-    let _relay = machine.start();
-    let warnings = |node: &Value| node["status"]["warnings"].to_string();
-    set_clock("+40");
-    node(&controller, "it says so", |it| {
-        warnings(it).contains("s behind the leader's")
-    })
-    .await;
-    set_clock("+0");
-    node(&controller, "it is content", |it| warnings(it) == "[]").await;
-    stop(&mut controller.process);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn another_machine_takes_the_name_of_a_lost_node_and_the_old_one_stays_out() {
     let controller = Controller::start().await;
     let old = Machine::new("relay").join(&controller, &[], &["--name", "r"]);
@@ -133,4 +107,34 @@ async fn another_machine_takes_the_name_of_a_lost_node_and_the_old_one_stays_out
             .is_ok_and(|audit| audit.to_string().contains("node_refused"))
     })
     .await;
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_wrong_clock_is_reported_and_its_correction_needs_no_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("clock");
+        let set_clock = |offset| set_clock(&file, offset);
+        set_clock("+8h");
+        let mut controller = Controller::start_with(clock(&file)).await;
+        set_clock("+0");
+        eventually("a machine with the right time can join", async || {
+            let (machine, token) = (tempfile::tempdir().unwrap(), controller.token(&[]));
+            controller.join_in(machine.path(), &token, &[]).is_ok()
+        })
+        .await;
+        let machine = Machine::new("relay").join(&controller, &[], &["--name", "r"]);
+        let _relay = machine.start();
+        let warnings = |node: &Value| node["status"]["warnings"].to_string();
+        set_clock("+40");
+        node(&controller, "it says so", |it| {
+            warnings(it).contains("s behind the leader's")
+        })
+        .await;
+        set_clock("+0");
+        node(&controller, "it is content", |it| warnings(it) == "[]").await;
+        stop(&mut controller.process);
+    }
 }

@@ -1,14 +1,11 @@
 //! Recording and replay.
 
-mod cost;
 pub mod faults;
 pub mod lifecycle;
-mod long;
 mod outage;
-mod proxy;
-mod random;
 mod recovery;
 pub mod s3;
+mod soak;
 
 use std::{
     path::{Path, PathBuf},

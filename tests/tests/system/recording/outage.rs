@@ -28,69 +28,6 @@ async fn shown_after(edge: &str, room: &str, earlier: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_publishers_edge_records_when_the_only_recorder_has_died() {
-    let folder = TempDir::new().unwrap();
-    let file = lesson(folder.path().join("lesson.flv"), 240, "64x64", 1);
-    let backbone = Backbone::start(&["--no-sample", "--regions", "cn-shanghai,cn-guangzhou"]);
-    let [first, second] = ["cn-shanghai", "cn-guangzhou"].map(|it| backbone.region(it));
-    let directory = format!("directory = {:?}", folder.path().join("recordings"));
-    configure(&backbone, &second.edge, &directory).await;
-    backbone.await_snapshots().await;
-    run(&backbone, "recording policy --auto on");
-
-    let begin = async |room: &'static str| {
-        let teacher = publish(&file, &format!("{}/live/{room}/teacher", first.rtmp), 1);
-        let id = shown_after(&second.http, room, "").await;
-        let student = publish(&file, &format!("{}/live/{room}/student", second.rtmp), 1);
-        Viewer::once_live(&format!("{}/live/{room}/student.flv", first.http)).await;
-        (room, id, [teacher, student])
-    };
-    let before = begin("before").await;
-    newest(&backbone, "before", "the first edge records", |it| {
-        running(it) == [first.edge.as_str()]
-    })
-    .await;
-    run(&backbone, "lab node kill controller-1");
-    let classes = [before, begin("during").await];
-
-    run(&backbone, &format!("lab node kill {}", first.edge));
-    let mut successors = Vec::new();
-    for (room, id, _) in &classes {
-        successors.push(shown_after(&second.http, room, id).await);
-    }
-    run(&backbone, &format!("lab node restart {}", first.edge));
-    run(&backbone, "lab node restart controller-1");
-    eventually("the controller leads", async || {
-        backbone.run(&["recording", "ls"]).0 == 0
-    })
-    .await;
-
-    for ((room, id, _), successor) in classes.iter().zip(&successors) {
-        eventually("only the second recording continues", async || {
-            let all = backbone
-                .api(&format!("/api/v1/recordings?room={room}"))
-                .await;
-            let states = Value::from_iter(
-                items(&all["recordings"])
-                    .iter()
-                    .map(|it| json!([it["id"], it["ended_ms"].is_null()])),
-            );
-            (states == json!([[successor, true], [id, false]]))
-                .then_some(())
-                .ok_or(states)
-        })
-        .await;
-        run(&backbone, &format!("recording stop {room}"));
-    }
-    for (room, ..) in &classes {
-        newest(&backbone, room, "it is ready", |it| it["state"] == "ready").await;
-        let url = link(&second.http, room).await;
-        let [video, _] = hashes(format!("{url}streams/student/download.mp4"));
-        assert!(!video.is_empty(), "{room}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn edges_start_resume_and_stop_recordings_and_the_controller_gets_each_once() {
     let folder = TempDir::new().unwrap();
     let [long, short] = [(120, 1), (4, 2)].map(|(seconds, seed)| {
@@ -208,4 +145,71 @@ async fn edges_start_resume_and_stop_recordings_and_the_controller_gets_each_onc
         (count("recording.started"), count("recording.failed")),
         (4, 0)
     );
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_publishers_edge_records_when_the_only_recorder_has_died() {
+        let folder = TempDir::new().unwrap();
+        let file = lesson(folder.path().join("lesson.flv"), 240, "64x64", 1);
+        let backbone = Backbone::start(&["--no-sample", "--regions", "cn-shanghai,cn-guangzhou"]);
+        let [first, second] = ["cn-shanghai", "cn-guangzhou"].map(|it| backbone.region(it));
+        let directory = format!("directory = {:?}", folder.path().join("recordings"));
+        configure(&backbone, &second.edge, &directory).await;
+        backbone.await_snapshots().await;
+        run(&backbone, "recording policy --auto on");
+
+        let begin = async |room: &'static str| {
+            let teacher = publish(&file, &format!("{}/live/{room}/teacher", first.rtmp), 1);
+            let id = shown_after(&second.http, room, "").await;
+            let student = publish(&file, &format!("{}/live/{room}/student", second.rtmp), 1);
+            Viewer::once_live(&format!("{}/live/{room}/student.flv", first.http)).await;
+            (room, id, [teacher, student])
+        };
+        let before = begin("before").await;
+        newest(&backbone, "before", "the first edge records", |it| {
+            running(it) == [first.edge.as_str()]
+        })
+        .await;
+        run(&backbone, "lab node kill controller-1");
+        let classes = [before, begin("during").await];
+
+        run(&backbone, &format!("lab node kill {}", first.edge));
+        let mut successors = Vec::new();
+        for (room, id, _) in &classes {
+            successors.push(shown_after(&second.http, room, id).await);
+        }
+        run(&backbone, &format!("lab node restart {}", first.edge));
+        run(&backbone, "lab node restart controller-1");
+        eventually("the controller leads", async || {
+            backbone.run(&["recording", "ls"]).0 == 0
+        })
+        .await;
+
+        for ((room, id, _), successor) in classes.iter().zip(&successors) {
+            eventually("only the second recording continues", async || {
+                let all = backbone
+                    .api(&format!("/api/v1/recordings?room={room}"))
+                    .await;
+                let states = Value::from_iter(
+                    items(&all["recordings"])
+                        .iter()
+                        .map(|it| json!([it["id"], it["ended_ms"].is_null()])),
+                );
+                (states == json!([[successor, true], [id, false]]))
+                    .then_some(())
+                    .ok_or(states)
+            })
+            .await;
+            run(&backbone, &format!("recording stop {room}"));
+        }
+        for (room, ..) in &classes {
+            newest(&backbone, room, "it is ready", |it| it["state"] == "ready").await;
+            let url = link(&second.http, room).await;
+            let [video, _] = hashes(format!("{url}streams/student/download.mp4"));
+            assert!(!video.is_empty(), "{room}");
+        }
+    }
 }

@@ -206,70 +206,74 @@ async fn an_edge_with_the_only_copy_is_not_removed_until_that_is_moved() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn after_a_restore_a_running_recording_continues_and_a_scan_finds_the_others() {
-    let folder = TempDir::new().unwrap();
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
-    let (store, backup) = (
-        backbone.data().join("store.redb"),
-        folder.path().join("backup"),
-    );
-    let copy = async |from: &Path, to: &Path| {
-        run(&backbone, "lab node kill controller-1");
-        fs::copy(from, to).unwrap();
-        run(&backbone, "lab node restart controller-1");
-        eventually("the controller leads", async || {
-            backbone.run(&["recording", "ls"]).0 == 0
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn after_a_restore_a_running_recording_continues_and_a_scan_finds_the_others() {
+        let folder = TempDir::new().unwrap();
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+        let (store, backup) = (
+            backbone.data().join("store.redb"),
+            folder.path().join("backup"),
+        );
+        let copy = async |from: &Path, to: &Path| {
+            run(&backbone, "lab node kill controller-1");
+            fs::copy(from, to).unwrap();
+            run(&backbone, "lab node restart controller-1");
+            eventually("the controller leads", async || {
+                backbone.run(&["recording", "ls"]).0 == 0
+            })
+            .await;
+        };
+        copy(&store, &backup).await;
+        run(&backbone, "recording policy --auto on");
+        let [long, short] = [(120, 1), (2, 2)].map(|(seconds, seed)| {
+            lesson(
+                folder.path().join(format!("{seed}.flv")),
+                seconds,
+                "64x64",
+                seed,
+            )
+        });
+        let finished = record(&backbone, "art", &short).await;
+        let _teacher = publish(
+            &long,
+            &format!("{}/live/math/teacher", backbone.region("hk").rtmp),
+            1,
+        );
+        let running = newest(&backbone, "math", "it has begun", |it| {
+            running(it).len() == 1
         })
         .await;
-    };
-    copy(&store, &backup).await;
-    run(&backbone, "recording policy --auto on");
-    let [long, short] = [(120, 1), (2, 2)].map(|(seconds, seed)| {
-        lesson(
-            folder.path().join(format!("{seed}.flv")),
-            seconds,
-            "64x64",
-            seed,
-        )
-    });
-    let finished = record(&backbone, "art", &short).await;
-    let _teacher = publish(
-        &long,
-        &format!("{}/live/math/teacher", backbone.region("hk").rtmp),
-        1,
-    );
-    let running = newest(&backbone, "math", "it has begun", |it| {
-        running(it).len() == 1
-    })
-    .await;
-    let link = link(&backbone.region("hk").http, "math").await;
-    eventually("something is stored", async || {
-        !items(&manifest(&link).await["streams"]).is_empty()
-    })
-    .await;
+        let link = link(&backbone.region("hk").http, "math").await;
+        eventually("something is stored", async || {
+            !items(&manifest(&link).await["streams"]).is_empty()
+        })
+        .await;
 
-    copy(&backup, &store).await;
-    let adopted = newest(&backbone, "math", "it continues", |it| {
-        crate::system::recording::running(it).len() == 1
-    })
-    .await;
-    assert_eq!(
-        ["id", "started_ms"].map(|key| &adopted[key]),
-        ["id", "started_ms"].map(|key| &running[key])
-    );
-    assert_eq!(
-        run(&backbone, "recording scan"),
-        json!({"found": 2, "added": [finished], "next": null})
-    );
-    assert_eq!(run(&backbone, "recording scan")["added"], json!([]));
-    newest(&backbone, "art", "it is checked", |it| {
-        it["is_complete"] == true && it["streams"] == 1
-    })
-    .await;
-    run(&backbone, "recording stop math");
-    newest(&backbone, "math", "it is ready", |it| {
-        it["state"] == "ready" && it["streams"] == 1
-    })
-    .await;
+        copy(&backup, &store).await;
+        let adopted = newest(&backbone, "math", "it continues", |it| {
+            crate::system::recording::running(it).len() == 1
+        })
+        .await;
+        assert_eq!(
+            ["id", "started_ms"].map(|key| &adopted[key]),
+            ["id", "started_ms"].map(|key| &running[key])
+        );
+        assert_eq!(
+            run(&backbone, "recording scan"),
+            json!({"found": 2, "added": [finished], "next": null})
+        );
+        assert_eq!(run(&backbone, "recording scan")["added"], json!([]));
+        newest(&backbone, "art", "it is checked", |it| {
+            it["is_complete"] == true && it["streams"] == 1
+        })
+        .await;
+        run(&backbone, "recording stop math");
+        newest(&backbone, "math", "it is ready", |it| {
+            it["state"] == "ready" && it["streams"] == 1
+        })
+        .await;
+    }
 }

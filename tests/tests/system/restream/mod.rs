@@ -286,122 +286,127 @@ async fn a_push_has_the_same_frames_and_outlasts_publisher_controller_destinatio
     assert_no_key_is_visible(&backbone, "hk", &events).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn twenty_destinations_fail_each_on_its_own() {
-    let directory = TempDir::new().unwrap();
-    let file = lesson(directory.path().join("lesson.flv"), 8, "160x90", 3);
-    let (nginx, mediamtx) = (Nginx::new().await, MediaMtx::new().await);
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
-    let events = webhook_for(&backbone, |_| true).await;
-    let _publisher = publish(
-        &file,
-        &format!("{}/live/math/anna", backbone.region("hk").rtmp),
-        1,
-    );
-    let (url, key) = (nginx.url(), |n| format!("{SECRET}{n}"));
-    let refused = |arguments: &str, part: &str| {
-        let line = format!("restream add math anna {arguments}");
-        let (code, _, errors) = backbone.run(&Vec::from_iter(line.split(' ')));
-        assert!(
-            code != 0 && errors.contains(part) && !errors.contains(SECRET),
-            "{errors}"
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn twenty_destinations_fail_each_on_its_own() {
+        let directory = TempDir::new().unwrap();
+        let file = lesson(directory.path().join("lesson.flv"), 8, "160x90", 3);
+        let (nginx, mediamtx) = (Nginx::new().await, MediaMtx::new().await);
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+        let events = webhook_for(&backbone, |_| true).await;
+        let _publisher = publish(
+            &file,
+            &format!("{}/live/math/anna", backbone.region("hk").rtmp),
+            1,
         );
-    };
-    let healthy = Vec::from_iter((0..16).map(|n| add(&backbone, &format!("anna {url}"), &key(n))));
-    refused(&format!("{url}/{}", key(0)), "has this destination already");
-    refused(&url, "the stream key is missing");
-    refused(
-        &format!("{}/{SECRET}", url.replace("rtmp", "http")),
-        "must start with rtmp://",
-    );
-    refused(
-        &format!("{url}/{SECRET} --region sg"),
-        "no edge is in the region sg",
-    );
-    refused(
-        &format!("{url} --key-file {SECRET}"),
-        "cannot read --key-file",
-    );
-    let edge = backbone.region("hk");
-    let to_itself = add(&backbone, &format!("anna {}/live/math", edge.rtmp), "copy");
-    live(&backbone, &to_itself).await;
-    live(&backbone, &healthy[0]).await;
-    print_delay(&edge.http).await;
+        let (url, key) = (nginx.url(), |n| format!("{SECRET}{n}"));
+        let refused = |arguments: &str, part: &str| {
+            let line = format!("restream add math anna {arguments}");
+            let (code, _, errors) = backbone.run(&Vec::from_iter(line.split(' ')));
+            assert!(
+                code != 0 && errors.contains(part) && !errors.contains(SECRET),
+                "{errors}"
+            );
+        };
+        let healthy =
+            Vec::from_iter((0..16).map(|n| add(&backbone, &format!("anna {url}"), &key(n))));
+        refused(&format!("{url}/{}", key(0)), "has this destination already");
+        refused(&url, "the stream key is missing");
+        refused(
+            &format!("{}/{SECRET}", url.replace("rtmp", "http")),
+            "must start with rtmp://",
+        );
+        refused(
+            &format!("{url}/{SECRET} --region sg"),
+            "no edge is in the region sg",
+        );
+        refused(
+            &format!("{url} --key-file {SECRET}"),
+            "cannot read --key-file",
+        );
+        let edge = backbone.region("hk");
+        let to_itself = add(&backbone, &format!("anna {}/live/math", edge.rtmp), "copy");
+        live(&backbone, &to_itself).await;
+        live(&backbone, &healthy[0]).await;
+        print_delay(&edge.http).await;
 
-    let in_use = "the destination reported: NetStream.Publish.BadName: Already publishing";
-    let failing = [
-        (url.clone(), format!("{}?again", key(0)), in_use),
-        (
-            format!("{url}2"),
-            key(0),
-            "closed the connection after the connect command",
-        ),
-        (mediamtx.secure_url(), key(0), "TLS with 127.0.0.1 failed"),
-    ];
-    let failing =
-        failing.map(|(url, key, error)| (add(&backbone, &format!("anna {url}"), &key), error));
-    refused(
-        &format!("{url}/{SECRET}"),
-        "the limit of 20 restream destinations per stream",
-    );
-    for (id, error) in &failing {
-        fails(&backbone, id, error).await;
+        let in_use = "the destination reported: NetStream.Publish.BadName: Already publishing";
+        let failing = [
+            (url.clone(), format!("{}?again", key(0)), in_use),
+            (
+                format!("{url}2"),
+                key(0),
+                "closed the connection after the connect command",
+            ),
+            (mediamtx.secure_url(), key(0), "TLS with 127.0.0.1 failed"),
+        ];
+        let failing =
+            failing.map(|(url, key, error)| (add(&backbone, &format!("anna {url}"), &key), error));
+        refused(
+            &format!("{url}/{SECRET}"),
+            "the limit of 20 restream destinations per stream",
+        );
+        for (id, error) in &failing {
+            fails(&backbone, id, error).await;
+        }
+        for id in &healthy {
+            assert_eq!(live(&backbone, id).await["connections"], 1);
+        }
+        assert_same_frames(
+            "the last destination",
+            &nginx.snapshot(&key(15), 0),
+            &hashes(&file),
+        );
+
+        run(&backbone, &format!("restream rm {}", healthy[0]));
+        run(&backbone, &format!("restream rm {}", failing[0].0));
+        let expected = format!("restream.failed {in_use}");
+        assert_eq!(history(&events, &failing[0].0).await[0], expected);
+        // Both connections with this key are closed, so it is free.
+        live(&backbone, &add(&backbone, &format!("anna {url}"), &key(0))).await;
+        assert_no_key_is_visible(&backbone, "hk", &events).await;
     }
-    for id in &healthy {
-        assert_eq!(live(&backbone, id).await["connections"], 1);
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_destination_that_stalls_loses_only_its_own_frames() {
+        /// More than a viewer may fall behind.
+        const AHEAD: u64 = 6 << 20;
+        let directory = TempDir::new().unwrap();
+        let file = lesson(directory.path().join("lesson.flv"), 2, "960x540", 4);
+        let (fast, slow) = (Nginx::new().await, Nginx::new().await);
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+        let ids = [&fast, &slow].map(|it| add(&backbone, &format!("anna {}", it.url()), SECRET));
+        let _publisher = publish(
+            &file,
+            &format!("{}/live/math/anna", backbone.region("hk").rtmp),
+            3,
+        );
+        live(&backbone, &ids[1]).await;
+
+        slow.process.as_ref().unwrap().signal("STOP");
+        let sent = async |id| status(&backbone, id).await["sent_bytes"].as_u64().unwrap();
+        eventually("the other is far ahead", async || {
+            sent(&ids[0]).await > sent(&ids[1]).await + AHEAD
+        })
+        .await;
+        slow.process.as_ref().unwrap().signal("CONT");
+        eventually("it has skipped or reconnected", async || {
+            let status = live(&backbone, &ids[1]).await;
+            status["skipped_frames"] != 0 || status["connections"] != 1
+        })
+        .await;
+        eprintln!("{}", backbone.run(&["restream", "ls"]).1);
+        let status = live(&backbone, &ids[0]).await;
+        assert!(
+            status["skipped_frames"] == 0 && status["connections"] == 1,
+            "{status}"
+        );
+        assert_same_frames(
+            "the fast destination",
+            &fast.snapshot(SECRET, 0),
+            &hashes(&file),
+        );
     }
-    assert_same_frames(
-        "the last destination",
-        &nginx.snapshot(&key(15), 0),
-        &hashes(&file),
-    );
-
-    run(&backbone, &format!("restream rm {}", healthy[0]));
-    run(&backbone, &format!("restream rm {}", failing[0].0));
-    let expected = format!("restream.failed {in_use}");
-    assert_eq!(history(&events, &failing[0].0).await[0], expected);
-    // Both connections with this key are closed, so it is free.
-    live(&backbone, &add(&backbone, &format!("anna {url}"), &key(0))).await;
-    assert_no_key_is_visible(&backbone, "hk", &events).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_destination_that_stalls_loses_only_its_own_frames() {
-    /// More than a viewer may fall behind.
-    const AHEAD: u64 = 6 << 20;
-    let directory = TempDir::new().unwrap();
-    let file = lesson(directory.path().join("lesson.flv"), 2, "960x540", 4);
-    let (fast, slow) = (Nginx::new().await, Nginx::new().await);
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
-    let ids = [&fast, &slow].map(|it| add(&backbone, &format!("anna {}", it.url()), SECRET));
-    let _publisher = publish(
-        &file,
-        &format!("{}/live/math/anna", backbone.region("hk").rtmp),
-        3,
-    );
-    live(&backbone, &ids[1]).await;
-
-    slow.process.as_ref().unwrap().signal("STOP");
-    let sent = async |id| status(&backbone, id).await["sent_bytes"].as_u64().unwrap();
-    eventually("the other is far ahead", async || {
-        sent(&ids[0]).await > sent(&ids[1]).await + AHEAD
-    })
-    .await;
-    slow.process.as_ref().unwrap().signal("CONT");
-    eventually("it has skipped or reconnected", async || {
-        let status = live(&backbone, &ids[1]).await;
-        status["skipped_frames"] != 0 || status["connections"] != 1
-    })
-    .await;
-    eprintln!("{}", backbone.run(&["restream", "ls"]).1);
-    let status = live(&backbone, &ids[0]).await;
-    assert!(
-        status["skipped_frames"] == 0 && status["connections"] == 1,
-        "{status}"
-    );
-    assert_same_frames(
-        "the fast destination",
-        &fast.snapshot(SECRET, 0),
-        &hashes(&file),
-    );
 }

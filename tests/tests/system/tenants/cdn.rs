@@ -297,66 +297,6 @@ async fn until(url: &str, wanted: &str) {
     .await;
 }
 
-/// `LONGSPAN_TEST_VIEWERS=500` watches for 150 s with the default lifetime of paths.
-#[tokio::test(flavor = "multi_thread")]
-async fn viewers_with_tokens_of_their_own_cost_the_edges_one_stream() {
-    let viewers = std::env::var("LONGSPAN_TEST_VIEWERS").ok();
-    // The publisher's segments last a second.
-    let (viewers, ttl, segments) =
-        viewers.map_or((20, "24s", 12), |it| (it.parse().unwrap(), "3m", 150));
-    let class = Class::start().await;
-    class.set(&format!("cdn set --url NGINX --ttl {ttl}"));
-    for edge in [0, 1] {
-        class.until_sent(edge, true).await;
-    }
-    let playlist = http::get(&class.url(0, "index.m3u8", "li"))
-        .await
-        .unwrap()
-        .body;
-    let first = upcoming(str::from_utf8(&playlist).unwrap()).0;
-
-    let before = class.sent.load(Ordering::Relaxed);
-    let watching = (0..viewers).map(|n| {
-        let viewer = Viewer {
-            client: Client::builder(TokioExecutor::new()).build_http(),
-            exchange: class.url(n % 2, "cdn.json", &format!("student-{n}")),
-            lease: None,
-            directories: HashSet::new(),
-            media_bytes: 0,
-        };
-        tokio::spawn(viewer.watch(first, first + segments - 1))
-    });
-    let all: Vec<_> = join_all(watching)
-        .await
-        .into_iter()
-        .map(Result::unwrap)
-        .collect();
-    let sent = class.sent.load(Ordering::Relaxed) - before;
-
-    // On a busy machine a viewer that falls behind the playlist's parts skips some, as players do.
-    let received = || all.iter().map(|it| it.media_bytes);
-    let (least, one) = (received().min().unwrap(), received().max().unwrap());
-    assert!(least > one / 2, "{least} of {one} bytes");
-    assert!(
-        all.iter().all(|it| it.directories.len() >= 2),
-        "all use several paths"
-    );
-    let ratio = sent as f64 / one as f64;
-    println!(
-        "{viewers} viewers got {least} to {one} bytes of media; the edges sent {sent} bytes: {ratio:.3} times as many"
-    );
-    assert!(ratio <= 1.5, "{ratio}");
-    let listed = class
-        .school
-        .api
-        .get("/rooms/math/participants?limit=1000")
-        .await;
-    assert_eq!(
-        listed["participants"].as_array().unwrap().len(),
-        viewers + 1
-    );
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_path_is_only_for_admitted_newcomers_and_for_a_time() {
     let class = Class::start().await;
@@ -534,4 +474,68 @@ async fn settings_and_residency_end_its_use(class: &Class) {
     until(&playlist, "ok").await;
     class.school.api.post("/rooms/math/end", json!({})).await;
     until(&playlist, "room_ended").await;
+}
+
+mod soak {
+    use super::*;
+
+    /// `LONGSPAN_TEST_VIEWERS=500` watches for 150 s with the default lifetime of paths.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn viewers_with_tokens_of_their_own_cost_the_edges_one_stream() {
+        let viewers = std::env::var("LONGSPAN_TEST_VIEWERS").ok();
+        // The publisher's segments last a second.
+        let (viewers, ttl, segments) =
+            viewers.map_or((20, "24s", 12), |it| (it.parse().unwrap(), "3m", 150));
+        let class = Class::start().await;
+        class.set(&format!("cdn set --url NGINX --ttl {ttl}"));
+        for edge in [0, 1] {
+            class.until_sent(edge, true).await;
+        }
+        let playlist = http::get(&class.url(0, "index.m3u8", "li"))
+            .await
+            .unwrap()
+            .body;
+        let first = upcoming(str::from_utf8(&playlist).unwrap()).0;
+
+        let before = class.sent.load(Ordering::Relaxed);
+        let watching = (0..viewers).map(|n| {
+            let viewer = Viewer {
+                client: Client::builder(TokioExecutor::new()).build_http(),
+                exchange: class.url(n % 2, "cdn.json", &format!("student-{n}")),
+                lease: None,
+                directories: HashSet::new(),
+                media_bytes: 0,
+            };
+            tokio::spawn(viewer.watch(first, first + segments - 1))
+        });
+        let all: Vec<_> = join_all(watching)
+            .await
+            .into_iter()
+            .map(Result::unwrap)
+            .collect();
+        let sent = class.sent.load(Ordering::Relaxed) - before;
+
+        // On a busy machine a viewer that falls behind the playlist's parts skips some, as players do.
+        let received = || all.iter().map(|it| it.media_bytes);
+        let (least, one) = (received().min().unwrap(), received().max().unwrap());
+        assert!(least > one / 2, "{least} of {one} bytes");
+        assert!(
+            all.iter().all(|it| it.directories.len() >= 2),
+            "all use several paths"
+        );
+        let ratio = sent as f64 / one as f64;
+        println!(
+            "{viewers} viewers got {least} to {one} bytes of media; the edges sent {sent} bytes: {ratio:.3} times as many"
+        );
+        assert!(ratio <= 1.5, "{ratio}");
+        let listed = class
+            .school
+            .api
+            .get("/rooms/math/participants?limit=1000")
+            .await;
+        assert_eq!(
+            listed["participants"].as_array().unwrap().len(),
+            viewers + 1
+        );
+    }
 }

@@ -151,41 +151,6 @@ async fn a_removed_tenant_is_erased_also_at_an_edge_that_was_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_is_refused_until_the_group_that_was_down_has_erased_it() {
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
-    let (admin, hk) = (Api::admin(&backbone), backbone.region("hk"));
-    let old = School::create(&admin, "north").await;
-    let mut anna = Socket::once_admitted(&hk.http, "math", &old.student("math", "anna")).await;
-    say(&mut anna, None, "earlier chat").await;
-    let confine =
-        json!({"residency": ["HK"], "residency_scope": "all", "force": true, "reason": "law"});
-    admin.post("/rooms/math/policy?tenant=north", confine).await;
-    signal(backbone.child(&hk.relay), "KILL");
-
-    let removed = admin
-        .post("/tenants/north/remove", json!({"force": true}))
-        .await;
-    assert!(removed["erasure"]["completed_ms"].is_null(), "{removed}");
-    let create = async || admin.try_post("/tenants", json!({"tenant": "north"})).await;
-    let (status, refusal) = create().await;
-    assert!(
-        status == 409 && refusal.to_string().contains("still being erased"),
-        "{refusal}"
-    );
-
-    run(&backbone, &format!("lab node restart {}", hk.relay));
-    all_complete(&admin).await;
-    let new = School::create(&admin, "north").await;
-    // The relay was killed while the log was moving into its residency.
-    eventually("the move has ended", async || {
-        events::status(&new.api, "/rooms/math/messages").await == 200
-    })
-    .await;
-    assert!(!history(&new.api, "math").await.contains("earlier"));
-    assert!(!new.api.get("/policies").await.to_string().contains("HK"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
     let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);
@@ -322,4 +287,43 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     all_complete(api).await;
     let policy = api.get("/rooms/law/policy").await;
     assert_eq!(policy["wished"]["residency_locked"], true, "{policy}");
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_name_is_refused_until_the_group_that_was_down_has_erased_it() {
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+        let (admin, hk) = (Api::admin(&backbone), backbone.region("hk"));
+        let old = School::create(&admin, "north").await;
+        let mut anna = Socket::once_admitted(&hk.http, "math", &old.student("math", "anna")).await;
+        say(&mut anna, None, "earlier chat").await;
+        let confine =
+            json!({"residency": ["HK"], "residency_scope": "all", "force": true, "reason": "law"});
+        admin.post("/rooms/math/policy?tenant=north", confine).await;
+        signal(backbone.child(&hk.relay), "KILL");
+
+        let removed = admin
+            .post("/tenants/north/remove", json!({"force": true}))
+            .await;
+        assert!(removed["erasure"]["completed_ms"].is_null(), "{removed}");
+        let create = async || admin.try_post("/tenants", json!({"tenant": "north"})).await;
+        let (status, refusal) = create().await;
+        assert!(
+            status == 409 && refusal.to_string().contains("still being erased"),
+            "{refusal}"
+        );
+
+        run(&backbone, &format!("lab node restart {}", hk.relay));
+        all_complete(&admin).await;
+        let new = School::create(&admin, "north").await;
+        // The relay was killed while the log was moving into its residency.
+        eventually("the move has ended", async || {
+            events::status(&new.api, "/rooms/math/messages").await == 200
+        })
+        .await;
+        assert!(!history(&new.api, "math").await.contains("earlier"));
+        assert!(!new.api.get("/policies").await.to_string().contains("HK"));
+    }
 }

@@ -27,7 +27,7 @@ use tokio::{net::TcpListener, time::sleep};
 use tokio_tungstenite::connect_async;
 
 use super::{Api, School, Socket};
-use crate::kit::{backbone::Backbone, command::binary, media, member::Member, releases};
+use crate::kit::{backbone::Backbone, command::binary, media, member::Member};
 
 /// A backend's endpoint for webhooks.
 #[derive(Default)]
@@ -256,116 +256,6 @@ pub fn second_controller(backbone: &Backbone, etcd: &Etcd, id: &str) -> (Process
     (Process::spawn(id, &mut command), format!("http://{http}"))
 }
 
-/// `dev/soak` sets `LONGSPAN_TEST_JOINS` to 5,000, with which the receiver is down for a minute.
-#[tokio::test(flavor = "multi_thread")]
-async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_down() {
-    const ROOMS: [&str; 3] = ["art", "math", "music"];
-    let joins = std::env::var("LONGSPAN_TEST_JOINS").map_or(120, |it| it.parse::<usize>().unwrap());
-    let outage = Duration::from_millis(12 * joins as u64);
-    let etcd = Etcd::start();
-    let args = [
-        "--no-sample",
-        "--profile",
-        "clean",
-        "--regions",
-        "cn-shanghai,hk,sg",
-    ];
-    let backbone = Backbone::start(&[&args[..], &["--etcd", &etcd.client]].concat());
-    let (_second, base) = second_controller(&backbone, &etcd, "controller-2");
-    let school = School::create(&Api::admin(&backbone), "north").await;
-    let api = Api {
-        base,
-        ..school.api.clone()
-    };
-    eventually("the second controller", async || {
-        status(&api, "/webhooks").await == 200
-    })
-    .await;
-    let (receiver, _) = Receiver::register(&api).await;
-
-    // The rooms' logs are in the region that is to fail.
-    let regions = ["hk", "cn-shanghai", "sg"].map(|it| backbone.region(it));
-    let mut staying = Vec::new();
-    for room in ROOMS {
-        for region in &regions {
-            let token = school.student(room, &region.edge);
-            staying.push(Socket::join(&region.http, room, &token).await.unwrap());
-        }
-    }
-    for room in ROOMS {
-        received(&receiver, room, "participant.joined hk-edge-1").await;
-    }
-    let visit = async |n: usize| {
-        let (room, edge) = (
-            ROOMS[n % 3],
-            regions[1 + n % 2].http.replacen("http", "ws", 1),
-        );
-        let token = school.student(room, &format!("guest-{n}"));
-        let url = format!("{edge}/rooms/{room}/messages?token={token}");
-        connect_async(url).await.unwrap();
-    };
-    stream::iter(0..joins / 2)
-        .for_each_concurrent(8, &visit)
-        .await;
-    receiver.lock().is_down = true;
-    let outage = sleep(outage);
-    for node in ["controller-1", &regions[0].edge, &regions[0].relay] {
-        signal(backbone.child(node), "KILL");
-    }
-    stream::iter(joins / 2..joins)
-        .for_each_concurrent(8, visit)
-        .await;
-    let refused = receiver.lock().refused;
-    eventually("the next leader's attempt", async || {
-        receiver.lock().refused > refused
-    })
-    .await;
-    eventually("the failure is shown", async || {
-        api.get("/webhooks").await[0]["error"].as_str().map(drop)
-    })
-    .await;
-    outage.await;
-    receiver.lock().is_down = false;
-
-    for (index, room) in ROOMS.into_iter().enumerate() {
-        let guests = (index..joins).step_by(3).map(|n| format!("guest-{n}"));
-        let mut wanted = BTreeSet::from(["room.started".to_owned()]);
-        wanted.extend(
-            regions
-                .iter()
-                .map(|it| format!("participant.joined {}", it.edge)),
-        );
-        wanted.insert("participant.left hk-edge-1 edge_lost".into());
-        for guest in guests {
-            wanted.insert(format!("participant.joined {guest}"));
-            wanted.insert(format!("participant.left {guest} disconnected"));
-        }
-        // On a busy machine a surviving edge, too, may count as lost for a moment.
-        let lines = || receiver.lock().events[room].iter().map(line).collect();
-        let is_complete = |lines: BTreeSet<String>| {
-            let is_there = |it: &String| {
-                lines.contains(it) || lines.contains(&it.replace("disconnected", "edge_lost"))
-            };
-            wanted.iter().all(is_there)
-        };
-        let has_enough = || receiver.lock().events[room].len() >= wanted.len();
-        let has_all = async || has_enough() && is_complete(lines());
-        eventually_within(2 * TIMEOUT, "all events", has_all).await;
-        let events = receiver.lock().events[room].clone();
-        assert_eq!(listed(&api, room, 1_000).await[..events.len()], events);
-        let mut present = BTreeSet::new();
-        for (seq, event) in (events[0]["seq"].as_u64().unwrap()..).zip(&events) {
-            assert_eq!(event["seq"], seq);
-            let identity = text(&event["data"]["identity"]);
-            match text(&event["type"]) {
-                "participant.left" => assert!(present.remove(identity), "{event}"),
-                _ => assert!(present.insert(identity), "{event}"),
-            }
-        }
-        println!("{room}: {} events, {} expected", events.len(), wanted.len());
-    }
-}
-
 /// The next message of a topic.
 async fn hear(socket: &mut Socket, topics: &[&str]) -> Value {
     loop {
@@ -382,13 +272,9 @@ async fn hear(socket: &mut Socket, topics: &[&str]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_application_sends_messages_and_the_previous_release_continues_the_log() {
-    send_messages_and_continue_with(&["previous"]).await;
-}
-
-pub async fn send_messages_and_continue_with(earlier: &[&str]) {
+async fn the_application_sends_messages_and_its_state_outlasts_a_restart() {
     let args = ["--no-sample", "--regions", "hk"];
-    let mut backbone = Backbone::start(&args);
+    let backbone = Backbone::start(&args);
     let (api, edge) = (Api::admin(&backbone), backbone.region("hk").http);
     let key = api.post("/keys", json!({})).await;
     let school = School { api, key };
@@ -447,18 +333,127 @@ pub async fn send_messages_and_continue_with(earlier: &[&str]) {
     let events = listed(api, "math", 10).await;
     assert!(events.iter().all(|it| it["data"]["reason"] != "edge_lost"));
 
-    // Earlier releases open the store and the log that this one has written.
-    for release in earlier.iter().copied().filter_map(releases::binary) {
-        backbone.process.signal("TERM");
-        backbone.process.wait();
-        let data = std::mem::replace(&mut backbone.data, tempfile::tempdir().unwrap());
-        backbone = Backbone::start_by(Command::new(release), data, &args, &[]);
-        let (edge, session) = (backbone.region("hk").http, "0a".repeat(16));
-        let member = eventually("the room", async || {
-            Member::try_join(&edge, "math", &session).await
+    let backbone = backbone.start_again(&args);
+    let (edge, session) = (backbone.region("hk").http, "0a".repeat(16));
+    let member = eventually("the room", async || {
+        Member::try_join(&edge, "math", &session).await
+    })
+    .await;
+    assert_eq!(member.welcome["state"]["slide"]["body"], 7);
+    assert_eq!(member.welcome["state"].get("poll"), None);
+}
+
+mod soak {
+    use super::*;
+
+    /// `dev/soak` sets `LONGSPAN_TEST_JOINS` to 5,000, with which the receiver is down for a minute.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_event_arrives_in_order_although_nodes_die_and_the_receiver_is_down() {
+        const ROOMS: [&str; 3] = ["art", "math", "music"];
+        let joins =
+            std::env::var("LONGSPAN_TEST_JOINS").map_or(120, |it| it.parse::<usize>().unwrap());
+        let outage = Duration::from_millis(12 * joins as u64);
+        let etcd = Etcd::start();
+        let args = [
+            "--no-sample",
+            "--profile",
+            "clean",
+            "--regions",
+            "cn-shanghai,hk,sg",
+        ];
+        let backbone = Backbone::start(&[&args[..], &["--etcd", &etcd.client]].concat());
+        let (_second, base) = second_controller(&backbone, &etcd, "controller-2");
+        let school = School::create(&Api::admin(&backbone), "north").await;
+        let api = Api {
+            base,
+            ..school.api.clone()
+        };
+        eventually("the second controller", async || {
+            status(&api, "/webhooks").await == 200
         })
         .await;
-        assert_eq!(member.welcome["state"]["slide"]["body"], 7);
-        assert_eq!(member.welcome["state"].get("poll"), None);
+        let (receiver, _) = Receiver::register(&api).await;
+
+        // The rooms' logs are in the region that is to fail.
+        let regions = ["hk", "cn-shanghai", "sg"].map(|it| backbone.region(it));
+        let mut staying = Vec::new();
+        for room in ROOMS {
+            for region in &regions {
+                let token = school.student(room, &region.edge);
+                staying.push(Socket::join(&region.http, room, &token).await.unwrap());
+            }
+        }
+        for room in ROOMS {
+            received(&receiver, room, "participant.joined hk-edge-1").await;
+        }
+        let visit = async |n: usize| {
+            let (room, edge) = (
+                ROOMS[n % 3],
+                regions[1 + n % 2].http.replacen("http", "ws", 1),
+            );
+            let token = school.student(room, &format!("guest-{n}"));
+            let url = format!("{edge}/rooms/{room}/messages?token={token}");
+            connect_async(url).await.unwrap();
+        };
+        stream::iter(0..joins / 2)
+            .for_each_concurrent(8, &visit)
+            .await;
+        receiver.lock().is_down = true;
+        let outage = sleep(outage);
+        for node in ["controller-1", &regions[0].edge, &regions[0].relay] {
+            signal(backbone.child(node), "KILL");
+        }
+        stream::iter(joins / 2..joins)
+            .for_each_concurrent(8, visit)
+            .await;
+        let refused = receiver.lock().refused;
+        eventually("the next leader's attempt", async || {
+            receiver.lock().refused > refused
+        })
+        .await;
+        eventually("the failure is shown", async || {
+            api.get("/webhooks").await[0]["error"].as_str().map(drop)
+        })
+        .await;
+        outage.await;
+        receiver.lock().is_down = false;
+
+        for (index, room) in ROOMS.into_iter().enumerate() {
+            let guests = (index..joins).step_by(3).map(|n| format!("guest-{n}"));
+            let mut wanted = BTreeSet::from(["room.started".to_owned()]);
+            wanted.extend(
+                regions
+                    .iter()
+                    .map(|it| format!("participant.joined {}", it.edge)),
+            );
+            wanted.insert("participant.left hk-edge-1 edge_lost".into());
+            for guest in guests {
+                wanted.insert(format!("participant.joined {guest}"));
+                wanted.insert(format!("participant.left {guest} disconnected"));
+            }
+            // On a busy machine a surviving edge, too, may count as lost for a moment.
+            let lines = || receiver.lock().events[room].iter().map(line).collect();
+            let is_complete = |lines: BTreeSet<String>| {
+                let is_there = |it: &String| {
+                    lines.contains(it) || lines.contains(&it.replace("disconnected", "edge_lost"))
+                };
+                wanted.iter().all(is_there)
+            };
+            let has_enough = || receiver.lock().events[room].len() >= wanted.len();
+            let has_all = async || has_enough() && is_complete(lines());
+            eventually_within(2 * TIMEOUT, "all events", has_all).await;
+            let events = receiver.lock().events[room].clone();
+            assert_eq!(listed(&api, room, 1_000).await[..events.len()], events);
+            let mut present = BTreeSet::new();
+            for (seq, event) in (events[0]["seq"].as_u64().unwrap()..).zip(&events) {
+                assert_eq!(event["seq"], seq);
+                let identity = text(&event["data"]["identity"]);
+                match text(&event["type"]) {
+                    "participant.left" => assert!(present.remove(identity), "{event}"),
+                    _ => assert!(present.insert(identity), "{event}"),
+                }
+            }
+            println!("{room}: {} events, {} expected", events.len(), wanted.len());
+        }
     }
 }

@@ -319,16 +319,6 @@ async fn sessions_rooms_and_classes_are_left_for_another_tenant_and_the_operator
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn connections_and_jobs_are_left_for_another_tenant() {
-    drive(CONNECTIONS, async |_, greedy| {
-        for (name, path) in OPERATORS {
-            assert_eq!(greedy.try_post(path, json!({})).await.0, 403, "{name}");
-        }
-    })
-    .await;
-}
-
 #[test]
 fn every_shared_limit_has_a_greedy_tenant() {
     let drivers = SESSIONS.iter().chain(CONNECTIONS);
@@ -356,4 +346,18 @@ fn every_shared_limit_has_a_greedy_tenant() {
         }
     }
     assert_eq!(driven, shared, "left: with a greedy tenant; right: shared");
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn connections_and_jobs_are_left_for_another_tenant() {
+        drive(CONNECTIONS, async |_, greedy| {
+            for (name, path) in OPERATORS {
+                assert_eq!(greedy.try_post(path, json!({})).await.0, 403, "{name}");
+            }
+        })
+        .await;
+    }
 }

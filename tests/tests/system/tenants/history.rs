@@ -322,130 +322,136 @@ async fn persist(api: &Api, path: &str, body: Value) -> usize {
     attempts
 }
 
-/// `dev/soak` sets `LONGSPAN_TEST_OUTAGE_S` to 60.
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die() {
-    let outage =
-        std::env::var("LONGSPAN_TEST_OUTAGE_S").map_or(0, |seconds| seconds.parse().unwrap());
-    let (etcd, mut postgres) = (Etcd::start(), Postgres::start(None).await);
-    // The usage of a day that is old enough for the database.
-    let day = stdout_of(Command::new("date").args(["-ud", "70 days ago", "+%F"]));
-    let day = day.trim().to_owned();
-    let (key, value) = (
-        format!("/longspan/v1/usage/days/{day}/00"),
-        r#"{"v":1,"rows":[{"tenant":["old","",[0,0,0,0,4321]]}]}"#,
-    );
-    stdout_of(Command::new("etcdctl").args(["--endpoints", &etcd.client, "put", &key, value]));
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk", "--etcd", &etcd.client]);
-    let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);
-    let mut school = School::create(&admin, "north").await;
-    assert_eq!(set_database(&backbone, &postgres.url(), &[]).0, 0);
-    let mut followers = Vec::from(
-        ["controller-2", "controller-3"].map(|id| (id, second_controller(&backbone, &etcd, id))),
-    );
+mod soak {
+    use super::*;
 
-    let (mut rooms, mut attempts) = (BTreeSet::new(), 0);
-    let mut down = None;
-    for round in 0..4 {
-        school.api.base = followers[0].1.1.clone();
-        let is_up = async || http::get(&format!("{}/", school.api.base)).await.is_ok();
-        eventually("the controller listens", is_up).await;
-        let names = Vec::from_iter((0..5).map(|n| format!("r{round}-{n}")));
-        let mut sockets = Vec::new();
-        for room in &names {
-            attempts += persist(&school.api, "/rooms", json!({"room": room})).await;
-            let join = async || {
-                Socket::join(&edge, room, &school.student(room, "anna"))
-                    .await
-                    .ok()
-            };
-            let mut socket = eventually("a join", join).await;
-            assert!(socket.chats().await);
-            sockets.push(socket);
-        }
-        for room in &names[..3] {
-            persist(&school.api, &format!("/rooms/{room}/end"), json!({})).await;
-        }
-        match round {
-            0 => {
-                eventually("the first rows", async || rows(&postgres, "true") > 0).await;
-                postgres.kill();
-                down = Some(sleep(Duration::from_secs(outage)));
-            }
-            1 => signal(backbone.child("controller-1"), "KILL"),
-            2 => {
-                down.take().unwrap().await;
-                // This leader dies while it empties the outbox.
-                let api = Api {
-                    base: school.api.base.clone(),
-                    ..admin.clone()
-                };
-                let leader = api.get("/controllers").await["leader"].clone();
-                postgres.restart().await;
-                followers.retain(|(id, _)| leader != *id);
-                school.api.base = followers[0].1.1.clone();
-            }
-            _ => {}
-        }
-        for room in &names[3..] {
-            persist(&school.api, &format!("/rooms/{room}/end"), json!({})).await;
-        }
-        rooms.extend(names);
-    }
-
-    let (api, admin) = (
-        &school.api,
-        Api {
-            base: school.api.base.clone(),
-            ..admin
-        },
-    );
-    eventually("all has moved", async || {
-        rows(
-            &postgres,
-            "kind IN ('class', 'attendance', 'usage of a day')",
-        ) == 2 * rooms.len() + 1
-    })
-    .await;
-    let (page, mut user_bytes) = (api.get("/classes").await, 0);
-    assert_eq!(items(&page["classes"]).len(), rooms.len());
-    for class in items(&page["classes"]) {
-        assert!(
-            rooms.contains(text(&class["room"])) && class["attendance"] == "complete",
-            "{class}"
+    /// `dev/soak` sets `LONGSPAN_TEST_OUTAGE_S` to 60.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn nothing_is_missing_or_doubled_although_the_database_and_two_leaders_die() {
+        let outage =
+            std::env::var("LONGSPAN_TEST_OUTAGE_S").map_or(0, |seconds| seconds.parse().unwrap());
+        let (etcd, mut postgres) = (Etcd::start(), Postgres::start(None).await);
+        // The usage of a day that is old enough for the database.
+        let day = stdout_of(Command::new("date").args(["-ud", "70 days ago", "+%F"]));
+        let day = day.trim().to_owned();
+        let (key, value) = (
+            format!("/longspan/v1/usage/days/{day}/00"),
+            r#"{"v":1,"rows":[{"tenant":["old","",[0,0,0,0,4321]]}]}"#,
         );
-        assert_eq!(identities(api, class).await, ["anna"]);
-        let details = api.get(&format!("/classes/{}", text(&class["id"]))).await;
-        user_bytes += details["usage"]["user_bytes"].as_u64().unwrap();
-    }
-    let usage = admin.get("/usage?from_ms=0").await;
-    let bytes = |tenant: &str| {
-        items(&usage["rows"])
-            .iter()
-            .find(|row| row["tenant"] == tenant)
-            .map(|row| row["user_bytes"].clone())
-    };
-    assert_eq!(
-        [bytes("old"), bytes("north")],
-        [4_321, user_bytes].map(|bytes| Some(json!(bytes)))
-    );
-    assert!(user_bytes > 0);
-    let audit = admin
-        .get("/audit?tenant=north&action=room.created&actor=token:north")
+        stdout_of(Command::new("etcdctl").args(["--endpoints", &etcd.client, "put", &key, value]));
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk", "--etcd", &etcd.client]);
+        let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);
+        let mut school = School::create(&admin, "north").await;
+        assert_eq!(set_database(&backbone, &postgres.url(), &[]).0, 0);
+        let mut followers = Vec::from(
+            ["controller-2", "controller-3"]
+                .map(|id| (id, second_controller(&backbone, &etcd, id))),
+        );
+
+        let (mut rooms, mut attempts) = (BTreeSet::new(), 0);
+        let mut down = None;
+        for round in 0..4 {
+            school.api.base = followers[0].1.1.clone();
+            let is_up = async || http::get(&format!("{}/", school.api.base)).await.is_ok();
+            eventually("the controller listens", is_up).await;
+            let names = Vec::from_iter((0..5).map(|n| format!("r{round}-{n}")));
+            let mut sockets = Vec::new();
+            for room in &names {
+                attempts += persist(&school.api, "/rooms", json!({"room": room})).await;
+                let join = async || {
+                    Socket::join(&edge, room, &school.student(room, "anna"))
+                        .await
+                        .ok()
+                };
+                let mut socket = eventually("a join", join).await;
+                assert!(socket.chats().await);
+                sockets.push(socket);
+            }
+            for room in &names[..3] {
+                persist(&school.api, &format!("/rooms/{room}/end"), json!({})).await;
+            }
+            match round {
+                0 => {
+                    eventually("the first rows", async || rows(&postgres, "true") > 0).await;
+                    postgres.kill();
+                    down = Some(sleep(Duration::from_secs(outage)));
+                }
+                1 => signal(backbone.child("controller-1"), "KILL"),
+                2 => {
+                    down.take().unwrap().await;
+                    // This leader dies while it empties the outbox.
+                    let api = Api {
+                        base: school.api.base.clone(),
+                        ..admin.clone()
+                    };
+                    let leader = api.get("/controllers").await["leader"].clone();
+                    postgres.restart().await;
+                    followers.retain(|(id, _)| leader != *id);
+                    school.api.base = followers[0].1.1.clone();
+                }
+                _ => {}
+            }
+            for room in &names[3..] {
+                persist(&school.api, &format!("/rooms/{room}/end"), json!({})).await;
+            }
+            rooms.extend(names);
+        }
+
+        let (api, admin) = (
+            &school.api,
+            Api {
+                base: school.api.base.clone(),
+                ..admin
+            },
+        );
+        eventually("all has moved", async || {
+            rows(
+                &postgres,
+                "kind IN ('class', 'attendance', 'usage of a day')",
+            ) == 2 * rooms.len() + 1
+        })
         .await;
-    let audited = BTreeSet::from_iter(
-        items(&audit)
-            .iter()
-            .map(|record| text(&record["what"]["name"]).replace("north/", "")),
-    );
-    // A request that has failed may have been committed.
-    assert!(
-        audited == rooms && items(&audit).len() <= attempts,
-        "{audit}"
-    );
-    let is_history = |key: &&String| key.contains("/class-history/") || key.contains("usage/days/");
-    eventually("the store has no history", async || {
-        !etcd.keys().iter().any(|key| is_history(&key))
-    })
-    .await;
+        let (page, mut user_bytes) = (api.get("/classes").await, 0);
+        assert_eq!(items(&page["classes"]).len(), rooms.len());
+        for class in items(&page["classes"]) {
+            assert!(
+                rooms.contains(text(&class["room"])) && class["attendance"] == "complete",
+                "{class}"
+            );
+            assert_eq!(identities(api, class).await, ["anna"]);
+            let details = api.get(&format!("/classes/{}", text(&class["id"]))).await;
+            user_bytes += details["usage"]["user_bytes"].as_u64().unwrap();
+        }
+        let usage = admin.get("/usage?from_ms=0").await;
+        let bytes = |tenant: &str| {
+            items(&usage["rows"])
+                .iter()
+                .find(|row| row["tenant"] == tenant)
+                .map(|row| row["user_bytes"].clone())
+        };
+        assert_eq!(
+            [bytes("old"), bytes("north")],
+            [4_321, user_bytes].map(|bytes| Some(json!(bytes)))
+        );
+        assert!(user_bytes > 0);
+        let audit = admin
+            .get("/audit?tenant=north&action=room.created&actor=token:north")
+            .await;
+        let audited = BTreeSet::from_iter(
+            items(&audit)
+                .iter()
+                .map(|record| text(&record["what"]["name"]).replace("north/", "")),
+        );
+        // A request that has failed may have been committed.
+        assert!(
+            audited == rooms && items(&audit).len() <= attempts,
+            "{audit}"
+        );
+        let is_history =
+            |key: &&String| key.contains("/class-history/") || key.contains("usage/days/");
+        eventually("the store has no history", async || {
+            !etcd.keys().iter().any(|key| is_history(&key))
+        })
+        .await;
+    }
 }

@@ -141,36 +141,40 @@ async fn limits_hold_across_edges_and_refusals_name_them() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_greedy_tenant_leaves_policy_classes_to_others_and_status_reports_its_limits() {
-    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
-    let admin = Api::admin(&backbone);
-    let greedy = School::create(&admin, "north").await.api;
-    let other = School::create(&admin, "south").await.api;
-    let mut accepted = 0;
-    // Each class that this room leaves stays for some minutes.
-    let countries = ["DE", "FR", "GB", "US", "JP", "KR"].into_iter().enumerate();
-    for bits in 1..64 {
-        let chosen = countries.clone().filter(|(bit, _)| bits >> bit & 1 == 1);
-        let residency = Vec::from_iter(chosen.map(|(_, country)| country).chain(["HK"]));
-        let policy = json!({"residency": residency, "reason": "test"});
-        accepted += usize::from(greedy.try_post("/rooms/math/policy", policy).await.0 == 200);
-    }
-    assert_eq!(accepted, 31);
-    other
-        .post(
-            "/rooms",
-            json!({"room": "math", "policy": {"residency": ["HK"]}}),
-        )
-        .await;
+mod soak {
+    use super::*;
 
-    for _ in 0..12 {
-        greedy.post("/keys", json!({})).await;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_greedy_tenant_leaves_policy_classes_to_others_and_status_reports_its_limits() {
+        let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+        let admin = Api::admin(&backbone);
+        let greedy = School::create(&admin, "north").await.api;
+        let other = School::create(&admin, "south").await.api;
+        let mut accepted = 0;
+        // Each class that this room leaves stays for some minutes.
+        let countries = ["DE", "FR", "GB", "US", "JP", "KR"].into_iter().enumerate();
+        for bits in 1..64 {
+            let chosen = countries.clone().filter(|(bit, _)| bits >> bit & 1 == 1);
+            let residency = Vec::from_iter(chosen.map(|(_, country)| country).chain(["HK"]));
+            let policy = json!({"residency": residency, "reason": "test"});
+            accepted += usize::from(greedy.try_post("/rooms/math/policy", policy).await.0 == 200);
+        }
+        assert_eq!(accepted, 31);
+        other
+            .post(
+                "/rooms",
+                json!({"room": "math", "policy": {"residency": ["HK"]}}),
+            )
+            .await;
+
+        for _ in 0..12 {
+            greedy.post("/keys", json!({})).await;
+        }
+        let (_, status, _) = backbone.run(&["status"]);
+        let warning = status.lines().find(|line| line.contains("13 of 16 keys"));
+        assert!(
+            warning.is_some_and(|line| line.contains("tenant north")),
+            "{status}"
+        );
     }
-    let (_, status, _) = backbone.run(&["status"]);
-    let warning = status.lines().find(|line| line.contains("13 of 16 keys"));
-    assert!(
-        warning.is_some_and(|line| line.contains("tenant north")),
-        "{status}"
-    );
 }

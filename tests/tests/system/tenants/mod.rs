@@ -1,6 +1,5 @@
 //! A platform's backend and its users: tenants, keys, quotas and room control.
 
-mod catch_up;
 pub mod cdn;
 mod erasure;
 pub mod events;
@@ -11,6 +10,7 @@ mod limits;
 mod p2p;
 mod scheduling;
 mod server_api;
+mod soak;
 mod why;
 
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -60,6 +60,7 @@ async fn a_swarm_has_only_current_viewers_of_one_room_behind_one_address() {
     let env = [
         ("LONGSPAN_PROXY_TRUSTED", "127.0.0.1"),
         ("LONGSPAN_AUTH_OPEN", "false"),
+        ("LONGSPAN_AUTH_STREAMS_END", "false"),
     ];
     let backbone = Backbone::start_with(&["--no-sample", "--regions", "hk"], &env);
     let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);

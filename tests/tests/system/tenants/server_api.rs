@@ -152,42 +152,46 @@ async fn every_state_of_a_token_is_checked_and_the_audit_log_names_users() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn permissions_end_with_a_class_that_ends_by_itself_and_a_ban_does_not() {
-    let mut class = Class::start().await;
-    let (edge, token) = (
-        class.backbone.region("hk").http,
-        class.school.teacher("math", "li"),
-    );
-    assert_eq!(
-        class.call(&class.admin(None), "UpdateParticipant").await,
-        200
-    );
-    class.participant("forbid math eve messages");
-    class.participant("ban math eve --ttl 1h");
-    assert!(
-        !Socket::join(&edge, "math", &token)
-            .await
-            .unwrap()
-            .chats()
-            .await
-    );
+mod soak {
+    use super::*;
 
-    class.teacher = None;
-    eventually("the class ends", async || {
-        let events = class.school.api.get("/rooms/math/events").await;
-        items(&events["events"])
-            .iter()
-            .any(|event| event["type"] == "room.ended")
-    })
-    .await;
-    assert!(
-        Socket::join(&edge, "math", &token)
-            .await
-            .unwrap()
-            .chats()
-            .await
-    );
-    let banned = class.school.student("math", "eve");
-    assert_eq!(Socket::refusal(&edge, "math", &banned).await, "banned");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn permissions_end_with_a_class_that_ends_by_itself_and_a_ban_does_not() {
+        let mut class = Class::start().await;
+        let (edge, token) = (
+            class.backbone.region("hk").http,
+            class.school.teacher("math", "li"),
+        );
+        assert_eq!(
+            class.call(&class.admin(None), "UpdateParticipant").await,
+            200
+        );
+        class.participant("forbid math eve messages");
+        class.participant("ban math eve --ttl 1h");
+        assert!(
+            !Socket::join(&edge, "math", &token)
+                .await
+                .unwrap()
+                .chats()
+                .await
+        );
+
+        class.teacher = None;
+        eventually("the class ends", async || {
+            let events = class.school.api.get("/rooms/math/events").await;
+            items(&events["events"])
+                .iter()
+                .any(|event| event["type"] == "room.ended")
+        })
+        .await;
+        assert!(
+            Socket::join(&edge, "math", &token)
+                .await
+                .unwrap()
+                .chats()
+                .await
+        );
+        let banned = class.school.student("math", "eve");
+        assert_eq!(Socket::refusal(&edge, "math", &banned).await, "banned");
+    }
 }

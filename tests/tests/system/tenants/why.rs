@@ -228,33 +228,38 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_loses_records_says_so_and_disturbs_no_class() {
-    let backbone = Backbone::start_on_small_disks(&["--no-sample", "--regions", "hk,sg"], &["sg"]);
-    let (from_ms, filler) = (unix_ms(), backbone.disk("sg").join("filler"));
-    let mut file = std::fs::File::create(&filler).unwrap();
-    while file.write_all(&[1; 4_096]).is_ok() {}
-    drop(file);
-    let lesson = Lesson::begin(backbone).await;
-    let says = |text: &'static str| {
-        move |why: &Value| {
-            why["missing"][0]["reason"]
-                .as_str()
-                .is_some_and(|it| it.contains(text))
-        }
-    };
-    let why = lesson.why(from_ms, says("cannot write records")).await;
-    assert_eq!(why["missing"][0]["node"], "sg-relay-1");
-    let metrics = http::get(&format!(
-        "{}/metrics",
-        lesson.backbone.region("sg").relay_admin
-    ))
-    .await
-    .unwrap();
-    let lost = http::metric(&metrics.text(), "longspan_records_lost_total", &[]);
-    assert!(lost > Some(0.0), "{lost:?}");
-    lesson.plays().await;
-    std::fs::remove_file(filler).unwrap();
-    lesson.why(from_ms, says("lost its records")).await;
-    assert!(!lesson.anna.is_over());
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_full_disk_loses_records_says_so_and_disturbs_no_class() {
+        let backbone =
+            Backbone::start_on_small_disks(&["--no-sample", "--regions", "hk,sg"], &["sg"]);
+        let (from_ms, filler) = (unix_ms(), backbone.disk("sg").join("filler"));
+        let mut file = std::fs::File::create(&filler).unwrap();
+        while file.write_all(&[1; 4_096]).is_ok() {}
+        drop(file);
+        let lesson = Lesson::begin(backbone).await;
+        let says = |text: &'static str| {
+            move |why: &Value| {
+                why["missing"][0]["reason"]
+                    .as_str()
+                    .is_some_and(|it| it.contains(text))
+            }
+        };
+        let why = lesson.why(from_ms, says("cannot write records")).await;
+        assert_eq!(why["missing"][0]["node"], "sg-relay-1");
+        let metrics = http::get(&format!(
+            "{}/metrics",
+            lesson.backbone.region("sg").relay_admin
+        ))
+        .await
+        .unwrap();
+        let lost = http::metric(&metrics.text(), "longspan_records_lost_total", &[]);
+        assert!(lost > Some(0.0), "{lost:?}");
+        lesson.plays().await;
+        std::fs::remove_file(filler).unwrap();
+        lesson.why(from_ms, says("lost its records")).await;
+        assert!(!lesson.anna.is_over());
+    }
 }

@@ -30,7 +30,9 @@ fn contents(path: &Path) -> String {
 
 pub(super) fn its_files_hold_no_secret(world: &World) {
     let files = contents(&world.path("school"));
-    let unbound: toml::Table = contents(&world.path("edge/jwt-keys.toml")).parse().unwrap();
+    let unbound: toml::Table = contents(&world.path("controller/jwt-keys.toml"))
+        .parse()
+        .unwrap();
     let unbound = unbound.values().map(|it| it.as_str().unwrap().to_owned());
     let tenants = [&world.north, &world.south].map(|it| it["secret"].as_str().unwrap().to_owned());
     let others = ["admin-token", "ticket-secret", "ca.key"];

@@ -9,7 +9,7 @@ use longspan_tests::{
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use super::*;
+use crate::system::recording::*;
 
 /// A group of two seconds every 20 ms.
 const PACE: u32 = 100;

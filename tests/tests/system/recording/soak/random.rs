@@ -8,8 +8,8 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until};
 
-use super::{
-    proxy::Proxy,
+use super::proxy::Proxy;
+use crate::system::recording::{
     s3::{S3, SECRET},
     *,
 };

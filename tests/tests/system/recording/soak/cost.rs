@@ -5,13 +5,13 @@ use longspan_tests::eventually;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use super::{
+use super::proxy::Proxy;
+use crate::kit::member::Member;
+use crate::system::recording::{
     faults::write,
-    proxy::Proxy,
     s3::{S3, SECRET},
     *,
 };
-use crate::kit::member::Member;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_class_takes_few_requests_and_no_download_and_its_viewers_share_theirs() {

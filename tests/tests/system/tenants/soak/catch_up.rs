@@ -6,8 +6,10 @@ use longspan_tests::{TIMEOUT, eventually, eventually_within};
 use serde_json::json;
 use tokio_tungstenite::connect_async;
 
-use super::{Api, School};
-use crate::kit::backbone::Backbone;
+use crate::{
+    kit::backbone::Backbone,
+    system::tenants::{Api, School},
+};
 
 fn has_stored(backbone: &Backbone, edge: &str, identity: &str) -> bool {
     let dir = backbone.data().join(format!("nodes/{edge}/data/events"));

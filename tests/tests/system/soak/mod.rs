@@ -1,0 +1,4 @@
+//! Variants that only `dev/soak` runs.
+
+mod stop;
+mod usage;

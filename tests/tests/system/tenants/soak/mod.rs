@@ -1,0 +1,3 @@
+//! Variants that only `dev/soak` runs.
+
+mod catch_up;
