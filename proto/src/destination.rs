@@ -65,6 +65,7 @@ impl Destination {
                 return Err(Error::Character);
             }
         }
+        // A URL parser would change the key: it resolves dot segments, escapes characters, and ends the path at `#`.
         let (scheme, rest) = url.split_once("://").ok_or(Error::Scheme)?;
         let scheme = scheme.to_ascii_lowercase();
         let (is_secure, default_port) = match &*scheme {

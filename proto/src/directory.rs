@@ -273,10 +273,10 @@ mod tests {
 
     use super::*;
 
-    /// The boot IDs of nodes by name, and a controller's port.
-    type Content = (BTreeMap<String, u64>, u8);
+    /// The boot IDs of nodes by name, a controller's port, and the backbone's version.
+    type Content = (BTreeMap<String, u64>, u8, u32);
 
-    fn snapshot((nodes, port): &Content) -> Snapshot {
+    fn snapshot((nodes, port, version): &Content) -> Snapshot {
         let entry = |(id, boot_id): (&String, &u64)| {
             Entry::new(Node {
                 id: id.clone(),
@@ -286,6 +286,7 @@ mod tests {
         };
         let rest = Directory {
             controllers: vec![format!("https://controller:{port}")],
+            backbone_version: *version,
             ..Directory::default()
         };
         Snapshot::new(nodes.iter().map(entry).collect(), rest)
@@ -293,7 +294,22 @@ mod tests {
 
     fn content() -> impl Strategy<Value = Content> {
         let name = (0..12u8).prop_map(|n| format!("n{n}"));
-        (collection::btree_map(name, 0..2u64, 0..10), 0..2u8)
+        (
+            collection::btree_map(name, 0..2u64, 0..10),
+            0..2u8,
+            9..11u32,
+        )
+    }
+
+    #[test]
+    fn a_change_of_the_backbone_version_alone_reaches_an_edge() {
+        let nodes = BTreeMap::from([("a".to_owned(), 1), ("b".to_owned(), 1)]);
+        let [old, new] = [9, 10].map(|version| snapshot(&(nodes.clone(), 0, version)));
+        let (held, next) = (old.subset(&[1]), new.subset(&[1]));
+        assert!(!held.is_subset(&new, &[1]));
+        assert_ne!(held.digest(), next.digest());
+        let change = decode_change(next.encoded_change(&held)).unwrap();
+        assert_eq!(apply(held.whole(), change).unwrap().backbone_version, 10);
     }
 
     proptest! {

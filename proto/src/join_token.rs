@@ -6,6 +6,7 @@
 use std::{fmt, str::FromStr};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::{Deserialize, Serialize};
 
 use crate::text::hex;
@@ -108,7 +109,8 @@ impl FromStr for JoinToken {
         if digits.len() != DIGITS {
             return Err(Error::Length(digits.chars().count()));
         }
-        let bytes = unhex(digits).ok_or(Error::Damaged)?;
+        let bytes = HEXLOWER_PERMISSIVE.decode(digits.as_bytes());
+        let bytes = bytes.map_err(|_| Error::Damaged)?;
         let (Some(id), Some(secret), Some(ca)) = (
             bytes.first_chunk().copied(),
             bytes[4..].first_chunk().copied(),
@@ -127,15 +129,6 @@ impl FromStr for JoinToken {
             false => Err(Error::Damaged),
         }
     }
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
-    let bytes = digits?
-        .chunks_exact(2)
-        .map(|pair| (pair[0] * 16 + pair[1]) as u8)
-        .collect();
-    Some(bytes)
 }
 
 #[cfg(test)]

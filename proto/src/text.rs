@@ -1,6 +1,16 @@
 //! Decoding of text files that people write with editors, on Windows and in spreadsheets.
 
-use std::{fmt::Write as _, io, ops::Range};
+use std::{io, ops::Range};
+
+use data_encoding::HEXLOWER;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// All but the unreserved characters (RFC 3986 §2.3).
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// Why a file cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -8,6 +18,14 @@ pub enum Error {
     /// It has another encoding, such as GBK or Windows-1252, or is not text.
     #[error("line {line} is not UTF-8 text; save the file as UTF-8")]
     Encoding {
+        /// The line, counted from 1.
+        line: usize,
+    },
+    /// It has a zero byte.
+    #[error(
+        "line {line} is not UTF-8 text: it has a zero byte, as UTF-16 without a byte order mark does; save the file as UTF-8"
+    )]
+    ZeroByte {
         /// The line, counted from 1.
         line: usize,
     },
@@ -19,69 +37,30 @@ impl From<Error> for io::Error {
     }
 }
 
-/// Decodes UTF-8 and UTF-16, which PowerShell's `>` writes. Removes byte order marks and converts
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell's `>` writes. Removes byte order marks and converts
 /// all line ends to `\n`.
 pub fn decode(bytes: &[u8]) -> Result<String, Error> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        // UTF-16 without a mark: one byte of an ASCII character is 0, which UTF-8 text never has.
-        [1..=255, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0, 1..=255, ..] => utf16(bytes, u16::from_be_bytes)?,
-        _ => match str::from_utf8(bytes) {
-            Ok(text) => text.to_owned(),
-            Err(error) => {
-                let before = &bytes[..error.valid_up_to()];
-                let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-                return Err(Error::Encoding { line });
-            }
-        },
-    };
-    if let Some(at) = text.find('\0') {
-        let line = line_of(&text, at);
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let line_with = |c: char| text.find(c).map(|at| line_of(&text, at));
+    if let Some(line) = line_with('\0') {
+        return Err(Error::ZeroByte { line });
+    }
+    if is_malformed && let Some(line) = line_with(char::REPLACEMENT_CHARACTER) {
         return Err(Error::Encoding { line });
     }
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // Joined files have a mark at the beginning of each part.
-    let text = text.replace("\n\u{feff}", "\n");
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    for decoded in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        let line = || line_of(&text, text.len());
-        let decoded = decoded.map_err(|_| Error::Encoding { line: line() })?;
-        text.push(decoded);
-    }
-    match rest {
-        [] => Ok(text),
-        _ => Err(Error::Encoding {
-            line: line_of(&text, text.len()),
-        }),
-    }
+    Ok(text.replace("\n\u{feff}", "\n"))
 }
 
 /// Bytes as hex digits.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    HEXLOWER.encode(bytes)
 }
 
-/// Percent-encodes a path segment or a query value (RFC 3986 §2.3).
+/// Percent-encodes a path segment or a query value.
 pub fn escape(text: &str) -> String {
-    use std::fmt::Write;
-    text.bytes().fold(String::new(), |mut escaped, byte| {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-        escaped
-    })
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// The line of the byte `at` in a text, counted from 1.
@@ -145,8 +124,6 @@ mod tests {
             text.replace('\n', "\r").into_bytes(),
             utf16(&marked, u16::to_le_bytes),
             utf16(&marked.replace('\n', "\r\n"), u16::to_be_bytes),
-            utf16(text, u16::to_le_bytes),
-            utf16(text, u16::to_be_bytes),
             text.replace("city", "\u{feff}city").into_bytes(),
         ];
         for form in forms {
@@ -157,16 +134,21 @@ mod tests {
 
     #[test]
     fn other_encodings_are_refused_with_the_line() {
-        let line = |bytes: &[u8]| match decode(bytes) {
-            Err(Error::Encoding { line }) => line,
-            Ok(text) => panic!("{text:?}"),
-        };
-        // GBK.
-        assert_eq!(line(b"id = 1\ncity = \"\xcf\xe3\xb8\xdb\"\n"), 2);
-        assert_eq!(line(b"ab\n\0"), 2);
+        let gbk = b"id = 1\ncity = \"\xcf\xe3\xb8\xdb\"\n";
+        assert_eq!(decode(gbk), Err(Error::Encoding { line: 2 }));
         let mut cut = utf16("\u{feff}a\nb", u16::to_le_bytes);
         cut.pop();
-        assert_eq!(line(&cut), 2);
+        assert_eq!(decode(&cut), Err(Error::Encoding { line: 2 }));
+        assert_eq!(decode(b"ab\n\0"), Err(Error::ZeroByte { line: 2 }));
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let unmarked = utf16("city = \"香港\"\n", unit);
+            assert_eq!(decode(&unmarked), Err(Error::ZeroByte { line: 1 }));
+        }
+    }
+
+    #[test]
+    fn only_unreserved_characters_are_not_escaped() {
+        assert_eq!(escape("aZ9-._~ /+%é"), "aZ9-._~%20%2F%2B%25%C3%A9");
     }
 
     #[test]

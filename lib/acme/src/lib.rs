@@ -6,12 +6,12 @@ use std::{
     hash::{BuildHasher, RandomState},
     io,
     path::{Path, PathBuf},
-    pin::Pin,
     sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode, header::RETRY_AFTER};
 use http_body_util::{BodyExt, Full, Limited};
 use instant_acme::{
@@ -135,40 +135,42 @@ impl Acme {
     }
 
     /// Runs as long as the process.
-    pub async fn keep(self: Arc<Self>) {
-        let (domain, certificate) = (&self.config.domain, &self.certificate);
-        let mut backoff = Backoff::default();
-        loop {
-            let last_part = certificate.lifetime() / LAST_PART;
-            let due = certificate.ends().saturating_sub(last_part);
-            if let Some(wait) = due.checked_sub(unix_time()) {
-                sleep(wait.min(RETRY_MAX)).await;
-                continue;
+    pub fn keep(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (domain, certificate) = (&self.config.domain, &self.certificate);
+            let mut backoff = Backoff::default();
+            loop {
+                let last_part = certificate.lifetime() / LAST_PART;
+                let due = certificate.ends().saturating_sub(last_part);
+                if let Some(wait) = due.checked_sub(unix_time()) {
+                    sleep(wait.min(RETRY_MAX)).await;
+                    continue;
+                }
+                let outcome = timeout(ATTEMPT_TIMEOUT, self.renew()).await;
+                let retry_after = std::mem::take(&mut *self.retry_after.lock());
+                let Err(error) = outcome.unwrap_or(Err(Error::Timeout(None))) else {
+                    tracing::info!(%domain, valid_s = certificate.remaining().as_secs(), "public certificate issued");
+                    *self.failure.lock() = None;
+                    backoff.reset();
+                    // With a wrong clock each new certificate would be due at once.
+                    sleep((certificate.lifetime() / LAST_PART).max(RETRY_MIN)).await;
+                    continue;
+                };
+                let least = match error {
+                    Error::Other(_) => RETRY_MIN,
+                    _ => RETRY_REFUSED_MIN,
+                };
+                let pause = backoff.next(least..=RETRY_MAX, RandomState::new().hash_one(()));
+                let pause = pause.max(retry_after);
+                let mut why = format!("{}: {error}", self.config.directory);
+                if !retry_after.is_zero() {
+                    why += &format!("; the CA asks to wait {} s", retry_after.as_secs());
+                }
+                tracing::warn!(%domain, %why, retry_s = pause.as_secs(), "cannot get the public certificate");
+                *self.failure.lock() = Some(why);
+                sleep(pause).await;
             }
-            let outcome = timeout(ATTEMPT_TIMEOUT, self.renew()).await;
-            let retry_after = std::mem::take(&mut *self.retry_after.lock());
-            let Err(error) = outcome.unwrap_or(Err(Error::Timeout(None))) else {
-                tracing::info!(%domain, valid_s = certificate.remaining().as_secs(), "public certificate issued");
-                *self.failure.lock() = None;
-                backoff.reset();
-                // With a wrong clock each new certificate would be due at once.
-                sleep((certificate.lifetime() / LAST_PART).max(RETRY_MIN)).await;
-                continue;
-            };
-            let least = match error {
-                Error::Other(_) => RETRY_MIN,
-                _ => RETRY_REFUSED_MIN,
-            };
-            let pause = backoff.next(least..=RETRY_MAX, RandomState::new().hash_one(()));
-            let pause = pause.max(retry_after);
-            let mut why = format!("{}: {error}", self.config.directory);
-            if !retry_after.is_zero() {
-                why += &format!("; the CA asks to wait {} s", retry_after.as_secs());
-            }
-            tracing::warn!(%domain, %why, retry_s = pause.as_secs(), "cannot get the public certificate");
-            *self.failure.lock() = Some(why);
-            sleep(pause).await;
-        }
+        })
     }
 
     async fn renew(&self) -> Result<(), Error> {
@@ -292,7 +294,7 @@ impl HttpClient for Client {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
-    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
+    ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
         let (client, asked) = (longspan_http::Client::new(self.0.clone()), self.1.clone());
         Box::pin(async move {
             let (head, body) = request.into_parts();

@@ -9,8 +9,9 @@ pub mod tls;
 use std::{io, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited, combinators::UnsyncBoxBody};
 use hyper::body::{Body, Incoming};
 use hyper_util::{
     client::legacy,
@@ -42,44 +43,69 @@ pub enum Error {
 
 /// Sends requests with absolute URLs. Clones share their idle connections, which close with the last clone.
 #[derive(Debug, Clone)]
-pub struct Client<B = Full<Bytes>>(legacy::Client<Connector, B>);
+pub struct Client(legacy::Client<Connector, AnyBody>);
 
-impl<B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static> Client<B> {
+/// One type for all request bodies, so that hyper's client is compiled once.
+type AnyBody = UnsyncBoxBody<Bytes, BoxError>;
+
+impl Client {
     /// Does no I/O until the first request.
-    pub fn new(options: Options) -> Client<B> {
+    pub fn new(options: Options) -> Client {
         let mut builder = legacy::Client::builder(TokioExecutor::new());
         builder.pool_timer(TokioTimer::new());
         Client(builder.build(Connector::new(options)))
     }
 
     /// Returns after the response's header. The caller limits the time.
-    pub async fn send(&self, mut request: Request<B>) -> Result<Response<Incoming>, Error> {
-        let agent = request.headers_mut().entry(header::USER_AGENT);
-        agent.or_insert(HeaderValue::from_static(USER_AGENT));
-        let response = self.0.request(request).await;
-        response.map_err(|error| request_error(&error))
+    pub fn send(
+        &self,
+        request: Request<impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static>,
+    ) -> BoxFuture<'static, Result<Response<Incoming>, Error>> {
+        self.send_any(request.map(|body| body.map_err(Into::into).boxed_unsync()))
     }
 
     /// Sends a request, and reads a response of at most `max_bytes` within `timeout`.
-    pub async fn fetch(
+    pub fn fetch(
         &self,
-        request: Request<B>,
+        request: Request<impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static>,
         max_bytes: usize,
         timeout: Duration,
-    ) -> Result<Response<Bytes>, Error> {
-        let exchange = async {
-            let (head, body) = self.send(request).await?.into_parts();
-            Ok(Response::from_parts(head, read(body, max_bytes).await?))
-        };
-        let response = tokio::time::timeout(timeout, exchange).await;
-        response.unwrap_or(Err(Error::Timeout(timeout)))
+    ) -> BoxFuture<'static, Result<Response<Bytes>, Error>> {
+        read_response(self.send(request), max_bytes, timeout)
+    }
+
+    fn send_any(
+        &self,
+        mut request: Request<AnyBody>,
+    ) -> BoxFuture<'static, Result<Response<Incoming>, Error>> {
+        let agent = request.headers_mut().entry(header::USER_AGENT);
+        agent.or_insert(HeaderValue::from_static(USER_AGENT));
+        let response = self.0.request(request);
+        Box::pin(async move { response.await.map_err(|error| request_error(&error)) })
     }
 }
 
+fn read_response(
+    response: BoxFuture<'static, Result<Response<Incoming>, Error>>,
+    max_bytes: usize,
+    timeout: Duration,
+) -> BoxFuture<'static, Result<Response<Bytes>, Error>> {
+    let exchange = async move {
+        let (head, body) = response.await?.into_parts();
+        Ok(Response::from_parts(head, read(body, max_bytes).await?))
+    };
+    Box::pin(async move {
+        let response = tokio::time::timeout(timeout, exchange).await;
+        response.unwrap_or(Err(Error::Timeout(timeout)))
+    })
+}
+
 /// Reads a whole body. Fails if it is longer than `max_bytes`.
-pub async fn read(body: Incoming, max_bytes: usize) -> Result<Bytes, Error> {
-    let body = Limited::new(body, max_bytes).collect().await;
-    Ok(body.map_err(Error::Body)?.to_bytes())
+pub fn read(body: Incoming, max_bytes: usize) -> BoxFuture<'static, Result<Bytes, Error>> {
+    Box::pin(async move {
+        let body = Limited::new(body, max_bytes).collect().await;
+        Ok(body.map_err(Error::Body)?.to_bytes())
+    })
 }
 
 /// A URL without its query, which may hold a secret.

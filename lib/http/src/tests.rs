@@ -1,5 +1,6 @@
 use std::{future::pending, net::Ipv4Addr, sync::Arc};
 
+use http_body_util::Full;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,

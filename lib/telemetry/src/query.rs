@@ -35,7 +35,7 @@ pub struct Filter {
     pub tenant: String,
     /// The room.
     pub room: String,
-    /// The room is one of these. Older nodes ignore this.
+    /// The room is one of these.
     pub rooms: Vec<String>,
     /// The member of [`Kind::Session`] and [`Kind::Player`]. Publishers are not restricted.
     pub member: String,

@@ -2,6 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use rustls::{
     ServerConfig,
     crypto::aws_lc_rs::default_provider,
@@ -44,7 +45,7 @@ impl Acceptor {
     }
 
     /// Waits for the handshake, at most 10 s.
-    pub async fn accept(&self, tcp: TcpStream) -> io::Result<Stream> {
-        timeout(HANDSHAKE, self.0.accept(tcp)).await?
+    pub fn accept(&self, tcp: TcpStream) -> BoxFuture<'_, io::Result<Stream>> {
+        Box::pin(async move { timeout(HANDSHAKE, self.0.accept(tcp)).await? })
     }
 }
