@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use longspan_access::{
     auth::{self, Auth},
     saved_keys::SavedKeys,
@@ -80,106 +81,108 @@ pub struct Edge {
 
 impl Edge {
     /// Binds the addresses; nothing is served yet.
-    pub async fn bind(config: Config) -> Result<Edge, BindError> {
-        describe_gauge!(
-            "longspan_public_cert_expiry_seconds",
-            Unit::Seconds,
-            "Time until the edge's public TLS certificate expires"
-        );
-        let Config {
-            mut node,
-            http,
-            rtmp,
-            tls,
-            webrtc,
-            external_ice,
-            auth,
-            webhook,
-            steering,
-            balancer,
-            recording,
-            transcoding,
-            limits,
-        } = config;
-        let webhook = Webhook::new(webhook)?;
-        let saved_keys = node.data_dir.as_ref().map(|dir| SavedKeys::new(dir, &auth));
-        let auth = Auth::new(&auth)?;
-        let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &balancer)?;
-        let certificate = tls.map(|tls| tls.certificate);
-        let host = certificate.as_ref().and_then(|own| own.host());
-        let is_known = !node.http_url.is_empty() || host.is_some();
-        if node.http_url.is_empty() {
-            node.http_url = addresses.http_url(host.as_deref());
-        }
-        if node.rtmp_url.is_empty() {
-            node.rtmp_url = addresses.rtmp_url(host.as_deref());
-        }
-        let (http_url, rtmp_url) = (node.http_url.clone(), node.rtmp_url.clone());
-        let region = node.region.clone();
-        let events_dir = node.data_dir.as_ref().map(|dir| dir.join("events"));
-        let ephemeral_marker = node.data_dir.as_ref().map(|dir| dir.join("ephemeral"));
-        let node = Node::bind(node).await?;
-        let config = longspan_rooms::Config {
-            auth,
-            saved_keys,
-            webhook,
-            steering,
-            limit: limits.streams.rooms,
-            linger: limits.streams.linger,
-        };
-        let rooms = Arc::new(Rooms::new(node.handle(), config));
-        let streams = Arc::new(Streams::new(rooms.clone(), limits.streams));
-        let http = addresses.https.unwrap_or(addresses.http);
-        let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting)?;
-        addresses.webrtc = webrtc.as_ref().map(|server| server.address());
-        let turn = webrtc
-            .clone()
-            .filter(|_| addresses.https.is_some() && is_known)
-            .and_then(|server| Turn::new(server, &http_url, limits.turn));
-        let external = external_ice;
-        let ice = Arc::new(IceServers { turn, external });
-        let messages = Messages::new(rooms.clone(), limits.messages, events_dir);
-        let livekit = longspan_livekit::Service::new(
-            streams.clone(),
-            webrtc.clone(),
-            ice.clone(),
-            messages.clone(),
-        );
-        // Before the recorder, which answers for all jobs that are left.
-        longspan_rtmp::serve_restreams(&streams);
-        let ffmpeg = transcoding.ffmpeg.clone();
-        longspan_streams::transcoding::serve(&streams, transcoding);
-        let recorder = Recorder::new(streams.clone(), messages.clone(), &recording, ffmpeg);
-        if let Some(marker) = ephemeral_marker {
-            streams.jobs.restore(marker, recorder.has_spools());
-        }
-        let shared = Arc::new(Shared {
-            decks: recorder.decks(),
-            captions: Default::default(),
-            replays: Replays::new(streams.node.clone(), recorder.clone()),
-            recorder,
-            swarms: crate::swarms::Swarms::new(streams.node.pools()),
-            messages,
-            rooms,
-            streams,
-            webrtc,
-            ice,
-            livekit,
-            check_budget: Default::default(),
-            probe_budget: Default::default(),
-            balancer,
-            region,
-            session_url: is_known.then(|| http_url.clone()),
-            http_url,
-            rtmp_url,
-        });
-        Ok(Edge {
-            shared,
-            node,
-            listeners,
-            addresses,
-            limits,
-            certificate,
+    pub fn bind(config: Config) -> BoxFuture<'static, Result<Edge, BindError>> {
+        Box::pin(async move {
+            describe_gauge!(
+                "longspan_public_cert_expiry_seconds",
+                Unit::Seconds,
+                "Time until the edge's public TLS certificate expires"
+            );
+            let Config {
+                mut node,
+                http,
+                rtmp,
+                tls,
+                webrtc,
+                external_ice,
+                auth,
+                webhook,
+                steering,
+                balancer,
+                recording,
+                transcoding,
+                limits,
+            } = config;
+            let webhook = Webhook::new(webhook)?;
+            let saved_keys = node.data_dir.as_ref().map(|dir| SavedKeys::new(dir, &auth));
+            let auth = Auth::new(&auth)?;
+            let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &balancer)?;
+            let certificate = tls.map(|tls| tls.certificate);
+            let host = certificate.as_ref().and_then(|own| own.host());
+            let is_known = !node.http_url.is_empty() || host.is_some();
+            if node.http_url.is_empty() {
+                node.http_url = addresses.http_url(host.as_deref());
+            }
+            if node.rtmp_url.is_empty() {
+                node.rtmp_url = addresses.rtmp_url(host.as_deref());
+            }
+            let (http_url, rtmp_url) = (node.http_url.clone(), node.rtmp_url.clone());
+            let region = node.region.clone();
+            let events_dir = node.data_dir.as_ref().map(|dir| dir.join("events"));
+            let ephemeral_marker = node.data_dir.as_ref().map(|dir| dir.join("ephemeral"));
+            let node = Node::bind(node).await?;
+            let config = longspan_rooms::Config {
+                auth,
+                saved_keys,
+                webhook,
+                steering,
+                limit: limits.streams.rooms,
+                linger: limits.streams.linger,
+            };
+            let rooms = Arc::new(Rooms::new(node.handle(), config));
+            let streams = Arc::new(Streams::new(rooms.clone(), limits.streams));
+            let http = addresses.https.unwrap_or(addresses.http);
+            let webrtc = bind_webrtc(&streams, webrtc, http, limits.webrtc_connecting)?;
+            addresses.webrtc = webrtc.as_ref().map(|server| server.address());
+            let turn = webrtc
+                .clone()
+                .filter(|_| addresses.https.is_some() && is_known)
+                .and_then(|server| Turn::new(server, &http_url, limits.turn));
+            let external = external_ice;
+            let ice = Arc::new(IceServers { turn, external });
+            let messages = Messages::new(rooms.clone(), limits.messages, events_dir);
+            let livekit = longspan_livekit::Service::new(
+                streams.clone(),
+                webrtc.clone(),
+                ice.clone(),
+                messages.clone(),
+            );
+            // Before the recorder, which answers for all jobs that are left.
+            longspan_rtmp::serve_restreams(&streams);
+            let ffmpeg = transcoding.ffmpeg.clone();
+            longspan_streams::transcoding::serve(&streams, transcoding);
+            let recorder = Recorder::new(streams.clone(), messages.clone(), &recording, ffmpeg);
+            if let Some(marker) = ephemeral_marker {
+                streams.jobs.restore(marker, recorder.has_spools());
+            }
+            let shared = Arc::new(Shared {
+                decks: recorder.decks(),
+                captions: Default::default(),
+                replays: Replays::new(streams.node.clone(), recorder.clone()),
+                recorder,
+                swarms: crate::swarms::Swarms::new(streams.node.pools()),
+                messages,
+                rooms,
+                streams,
+                webrtc,
+                ice,
+                livekit,
+                check_budget: Default::default(),
+                probe_budget: Default::default(),
+                balancer,
+                region,
+                session_url: is_known.then(|| http_url.clone()),
+                http_url,
+                rtmp_url,
+            });
+            Ok(Edge {
+                shared,
+                node,
+                listeners,
+                addresses,
+                limits,
+                certificate,
+            })
         })
     }
 
@@ -195,87 +198,89 @@ impl Edge {
 
     /// Serves until `shutdown`. Then it admits nobody, hands its users over to other edges, ends the remaining
     /// sessions, releases its streams, and stops the node last.
-    pub async fn run(self, shutdown: CancellationToken) {
-        let Edge {
-            shared,
-            node,
-            listeners,
-            limits,
-            certificate,
-            ..
-        } = self;
-        let Shared {
-            rooms,
-            streams,
-            messages,
-            webrtc,
-            ..
-        } = &*shared;
-        let tasks = &streams.tasks;
-        let node_stop = CancellationToken::new();
-        let node = tokio::spawn(essential("node", node.run(node_stop.clone())));
-        tasks.spawn(essential("rooms", rooms.clone().run()));
-        tasks.spawn(essential("surveys", rooms.clone().serve_surveys()));
-        tasks.spawn(essential("streams", streams.clone().run()));
-        tasks.spawn(essential("LiveKit calls", shared.livekit.clone().run()));
-        let router = http::router(shared.clone());
-        let pools = streams.node.pools();
-        let http_limit = Limit {
-            connections: pools.add("HTTP connections", limits.http_connections),
-            rejected_as: "too_many_http_connections",
-        };
-        let rtmp_limit = Limit {
-            connections: pools.add("RTMP connections", limits.rtmp_connections),
-            rejected_as: "too_many_rtmp_connections",
-        };
-        for listener in listeners.http {
-            let (shared, router) = (shared.clone(), router.clone());
-            let serve = move |accepted| http::serve(shared.clone(), accepted, router.clone());
-            tasks.spawn(essential(
-                "listener",
-                listener.serve(streams.clone(), http_limit.clone(), serve),
-            ));
-        }
-        for listener in listeners.rtmp {
-            let shared = streams.clone();
-            let serve = move |accepted| serve_rtmp(shared.clone(), accepted);
-            tasks.spawn(essential(
-                "listener",
-                listener.serve(streams.clone(), rtmp_limit.clone(), serve),
-            ));
-        }
-        if let Some(webrtc) = webrtc {
-            tasks.spawn(essential("WebRTC socket", webrtc.clone().run()));
-        }
-        let stopping = async {
-            shutdown.cancelled().await;
+    pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Edge {
+                shared,
+                node,
+                listeners,
+                limits,
+                certificate,
+                ..
+            } = self;
+            let Shared {
+                rooms,
+                streams,
+                messages,
+                webrtc,
+                ..
+            } = &*shared;
+            let tasks = &streams.tasks;
+            let node_stop = CancellationToken::new();
+            let node = tokio::spawn(essential("node", node.run(node_stop.clone())));
+            tasks.spawn(essential("rooms", rooms.clone().run()));
+            tasks.spawn(essential("surveys", rooms.clone().serve_surveys()));
+            tasks.spawn(essential("streams", streams.clone().run()));
+            tasks.spawn(essential("LiveKit calls", shared.livekit.clone().run()));
+            let router = http::router(shared.clone());
+            let pools = streams.node.pools();
+            let http_limit = Limit {
+                connections: pools.add("HTTP connections", limits.http_connections),
+                rejected_as: "too_many_http_connections",
+            };
+            let rtmp_limit = Limit {
+                connections: pools.add("RTMP connections", limits.rtmp_connections),
+                rejected_as: "too_many_rtmp_connections",
+            };
+            for listener in listeners.http {
+                let (shared, router) = (shared.clone(), router.clone());
+                let serve = move |accepted| http::serve(shared.clone(), accepted, router.clone());
+                tasks.spawn(essential(
+                    "listener",
+                    listener.serve(streams.clone(), http_limit.clone(), serve),
+                ));
+            }
+            for listener in listeners.rtmp {
+                let shared = streams.clone();
+                let serve = move |accepted| serve_rtmp(shared.clone(), accepted);
+                tasks.spawn(essential(
+                    "listener",
+                    listener.serve(streams.clone(), rtmp_limit.clone(), serve),
+                ));
+            }
+            if let Some(webrtc) = webrtc {
+                tasks.spawn(essential("WebRTC socket", webrtc.clone().run()));
+            }
+            let stopping = async {
+                shutdown.cancelled().await;
+                tokio::join!(
+                    rooms.admission.announce_stop(),
+                    streams.jobs.announce_stop()
+                );
+            };
+            tokio::select! {
+                () = messages.follow_admission() => {}
+                () = rooms.report_load(&shared.http_url, limits.messages.members, || streams.load()) => {}
+                () = shared.replays.run() => {}
+                () = shared.report_budgets() => {}
+                () = report_expiry(certificate) => {}
+                () = stopping => {}
+            }
+            rooms.admission.stop();
             tokio::join!(
-                rooms.admission.announce_stop(),
-                streams.jobs.announce_stop()
+                messages.send_members_away(),
+                streams.hand_over(limits.messages.goaway)
             );
-        };
-        tokio::select! {
-            () = messages.follow_admission() => {}
-            () = rooms.report_load(&shared.http_url, limits.messages.members, || streams.load()) => {}
-            () = shared.replays.run() => {}
-            () = shared.report_budgets() => {}
-            () = report_expiry(certificate) => {}
-            () = stopping => {}
-        }
-        rooms.admission.stop();
-        tokio::join!(
-            messages.send_members_away(),
-            streams.hand_over(limits.messages.goaway)
-        );
-        streams.stop.cancel();
-        tasks.close();
-        if timeout(SESSION_END, tasks.wait()).await.is_err() {
-            tracing::warn!(left = tasks.len(), "some sessions did not end in time");
-        }
-        node_stop.cancel();
-        if let Err(error) = node.await {
-            tracing::error!(%error, "the node did not stop cleanly");
-        }
+            streams.stop.cancel();
+            tasks.close();
+            if timeout(SESSION_END, tasks.wait()).await.is_err() {
+                tracing::warn!(left = tasks.len(), "some sessions did not end in time");
+            }
+            node_stop.cancel();
+            if let Err(error) = node.await {
+                tracing::error!(%error, "the node did not stop cleanly");
+            }
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use longspan_access::auth::Verb;
 use longspan_media::{
     Kind,
@@ -32,39 +33,41 @@ const RETRY: RangeInclusive<Duration> = Duration::from_millis(400)..=Duration::f
 /// Publishes the FLV file `file` as `stream` in `room` until `stop` is cancelled, in real time and with continuous
 /// timestamps from one loop to the next. It claims the stream like any other publisher, and retries if it is
 /// rejected or another publisher takes the stream over.
-pub async fn run(
+pub fn run(
     edge: Handle,
     room: RoomName,
     stream: Stream,
     file: Bytes,
     stop: CancellationToken,
-) -> Result<(), LoopError> {
-    let streams = edge.streams();
-    let permit = Permit::internal(
-        Protocol::http("sample"),
-        Verb::Publish,
-        room.clone(),
-        stream.clone(),
-        IDENTITY,
-    );
-    let mut backoff = Backoff::default();
-    let running = async {
-        loop {
-            let tags = Loop::new(&file, None)?;
-            // Unlike other publishers, the sample stops when the edge is drained, and returns afterwards.
-            streams.rooms.admission.wait_until_open().await;
-            match publish(streams, permit.clone(), tags).await {
-                Ok(()) => backoff.reset(),
-                Err(why @ (End::Superseded { .. } | End::Stopping)) => {
-                    tracing::info!(%room, %stream, %why, "the sample lost its stream");
-                    backoff.reset();
+) -> BoxFuture<'static, Result<(), LoopError>> {
+    Box::pin(async move {
+        let streams = edge.streams();
+        let permit = Permit::internal(
+            Protocol::http("sample"),
+            Verb::Publish,
+            room.clone(),
+            stream.clone(),
+            IDENTITY,
+        );
+        let mut backoff = Backoff::default();
+        let running = async {
+            loop {
+                let tags = Loop::new(&file, None)?;
+                // Unlike other publishers, the sample stops when the edge is drained, and returns afterwards.
+                streams.rooms.admission.wait_until_open().await;
+                match publish(streams, permit.clone(), tags).await {
+                    Ok(()) => backoff.reset(),
+                    Err(why @ (End::Superseded { .. } | End::Stopping)) => {
+                        tracing::info!(%room, %stream, %why, "the sample lost its stream");
+                        backoff.reset();
+                    }
+                    Err(why) => tracing::warn!(%room, %stream, %why, "cannot publish the sample"),
                 }
-                Err(why) => tracing::warn!(%room, %stream, %why, "cannot publish the sample"),
+                sleep(backoff.next(RETRY, rand::random())).await;
             }
-            sleep(backoff.next(RETRY, rand::random())).await;
-        }
-    };
-    stop.run_until_cancelled(running).await.unwrap_or(Ok(()))
+        };
+        stop.run_until_cancelled(running).await.unwrap_or(Ok(()))
+    })
 }
 
 /// Publishes from the start of the file until the edge is drained, or the publisher ends.

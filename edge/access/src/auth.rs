@@ -54,7 +54,7 @@ pub struct Config {
     pub open: bool,
     /// Secrets by key id, each at least [`MIN_SECRET`] bytes.
     pub jwt_keys: BTreeMap<String, String>,
-    /// These are from a file. It may be empty, since the controllers send keys too.
+    /// A key file is configured, or the keys come from the controllers, so `jwt_keys` may be empty.
     pub has_key_file: bool,
     /// Who publishes or plays must leave when the token expires, as members of a room's messages always must.
     pub streams_end: bool,
@@ -355,7 +355,7 @@ struct Claims {
     /// Numbers with or without a fraction (RFC 7519 §2, NumericDate).
     exp: Option<f64>,
     nbf: Option<f64>,
-    /// Of any type, like `name`: earlier releases ignored both.
+    /// Of any type, like `name`: an application's other use of them does not invalidate its tokens.
     iat: Option<serde_json::Value>,
     name: Option<serde_json::Value>,
     tenant: Option<String>,

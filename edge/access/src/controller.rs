@@ -2,67 +2,68 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use longspan_proto::control::{
-    Keyring, RefreshKeysRequest, StreamKeyReply, StreamKeyRequest, UserKeys, VerifyTokenRequest,
-    to_node,
+    Keyring, RefreshKeysRequest, StreamKeyReply, StreamKeyRequest, VerifyTokenRequest, to_node,
 };
 use longspan_relay::node::{ClaimError, Handle};
 use tokio::sync::watch;
 
 /// The keys of users' tokens, as a controller sent them last.
-pub struct Keys {
-    /// The content of the key file (`auth.jwt_keys`).
-    pub file: watch::Receiver<Option<UserKeys>>,
-    /// The keys in the store.
-    pub keyring: watch::Receiver<Option<Arc<Keyring>>>,
-}
+pub type Keys = watch::Receiver<Option<Arc<Keyring>>>;
 
-impl Keys {
-    /// Receives them from a node that does not run yet.
-    pub fn receive(node: &Handle) -> Keys {
-        let (send_file, file) = watch::channel(None);
-        let (send_keyring, keyring) = watch::channel(None);
-        node.on_message(move |message| match message {
-            to_node::Message::UserKeys(keys) => drop(send_file.send(Some(keys))),
-            to_node::Message::Keyring(keys) => drop(send_keyring.send(Some(Arc::new(keys)))),
-            _ => {}
-        });
-        Keys { file, keyring }
-    }
+/// Receives the keys from a node that does not run yet.
+pub fn receive_keys(node: &Handle) -> Keys {
+    let (send, keys) = watch::channel(None);
+    node.on_message(move |message| {
+        if let to_node::Message::Keyring(keyring) = message {
+            let _ = send.send(Some(Arc::new(keyring)));
+        }
+    });
+    keys
 }
 
 /// Has the controller fetch the key sets again, and returns the keys.
-pub async fn refresh_keys(node: &Handle) -> Result<Keyring, ClaimError> {
-    node.request(|mut session| async move {
-        let request = RefreshKeysRequest {
-            session: session.id,
-            edge: node.id().to_string(),
-        };
-        session.client.refresh_keys(request).await
+pub fn refresh_keys(node: &Handle) -> BoxFuture<'_, Result<Keyring, ClaimError>> {
+    Box::pin(async move {
+        node.request(|mut session| async move {
+            let request = RefreshKeysRequest {
+                session: session.id,
+                edge: node.id().to_string(),
+            };
+            session.client.refresh_keys(request).await
+        })
+        .await
     })
-    .await
 }
 
 /// Checks the signature of an HS256 token; [`ClaimError::Refused`]: it is not valid for this edge's tenant.
-pub async fn verify_token(node: &Handle, token: &str) -> Result<(), ClaimError> {
-    let verify = node.request(|mut session| async move {
-        let request = VerifyTokenRequest {
-            edge: node.id().to_string(),
-            token: token.into(),
-        };
-        session.client.verify_token(request).await
-    });
-    verify.await.map(drop)
+pub fn verify_token<'a>(node: &'a Handle, token: &'a str) -> BoxFuture<'a, Result<(), ClaimError>> {
+    Box::pin(async move {
+        let verify = node.request(|mut session| async move {
+            let request = VerifyTokenRequest {
+                edge: node.id().to_string(),
+                token: token.into(),
+            };
+            session.client.verify_token(request).await
+        });
+        verify.await.map(drop)
+    })
 }
 
 /// What a stream key allows; [`ClaimError::Refused`]: nothing.
-pub async fn check_stream_key(node: &Handle, key: &str) -> Result<StreamKeyReply, ClaimError> {
-    node.request(|mut session| async move {
-        let request = StreamKeyRequest {
-            edge: node.id().to_string(),
-            key: key.into(),
-        };
-        session.client.check_stream_key(request).await
+pub fn check_stream_key<'a>(
+    node: &'a Handle,
+    key: &'a str,
+) -> BoxFuture<'a, Result<StreamKeyReply, ClaimError>> {
+    Box::pin(async move {
+        node.request(|mut session| async move {
+            let request = StreamKeyRequest {
+                edge: node.id().to_string(),
+                key: key.into(),
+            };
+            session.client.check_stream_key(request).await
+        })
+        .await
     })
-    .await
 }

@@ -1,6 +1,6 @@
 //! Verifies tokens and stream keys, with the controllers' help: the driver of [`Auth`].
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use longspan_clock::{unix_ms, unix_seconds};
 use longspan_proto::{
@@ -10,7 +10,7 @@ use longspan_proto::{
 };
 use longspan_relay::node::Handle;
 use tokio::{
-    sync::{Mutex, watch},
+    sync::Mutex,
     task::spawn_blocking,
     time::{Instant, timeout},
 };
@@ -37,11 +37,11 @@ pub struct Verifier {
     /// Checks tokens against the keys that it has.
     pub auth: Auth,
     /// The keys that the controllers have sent.
-    pub keys: Keys,
+    keys: Keys,
     node: Handle,
     started: Instant,
     /// The controllers' keys, which `auth` takes before it checks a token.
-    keyring: parking_lot::Mutex<watch::Receiver<Option<Arc<Keyring>>>>,
+    keyring: parking_lot::Mutex<Keys>,
     /// When the controller last fetched the key sets for this edge.
     keys_refreshed: Mutex<Option<Instant>>,
     verdicts: Verdicts,
@@ -54,7 +54,7 @@ pub struct Verifier {
 impl Verifier {
     /// For a node that does not run yet.
     pub fn new(node: Handle, auth: Auth, disk: Option<SavedKeys>) -> Verifier {
-        let keys = Keys::receive(&node);
+        let keys = controller::receive_keys(&node);
         let saved = disk.as_ref().and_then(SavedKeys::load);
         if let Some(saved) = &saved {
             auth.set_keyring(&saved.revocations());
@@ -65,7 +65,7 @@ impl Verifier {
             restored: saved.map(|saved| (saved, false)).into(),
             shared_key: shared_key.unwrap_or_default().into(),
             auth,
-            keyring: keys.keyring.clone().into(),
+            keyring: keys.clone().into(),
             keys,
             node,
             started: Instant::now(),
@@ -99,7 +99,7 @@ impl Verifier {
         let Some(disk) = &self.disk else {
             return;
         };
-        let (mut sent, mut last, mut last_ms) = (self.keys.keyring.clone(), None, 0_u64);
+        let (mut sent, mut last, mut last_ms) = (self.keys.clone(), None, 0_u64);
         while !matches!(timeout(SAVE_INTERVAL, sent.changed()).await, Ok(Err(_))) {
             // First, so that the keys are never older than their time says.
             let known = self.node.knowledge();
@@ -159,7 +159,7 @@ impl Verifier {
     /// Waits for the controllers' first keys, until the edge has run for this long.
     async fn await_first_keys(&self, limit: Duration) {
         let (mut sent, left) = (
-            self.keys.keyring.clone(),
+            self.keys.clone(),
             limit.saturating_sub(self.started.elapsed()),
         );
         if !left.is_zero() {
@@ -174,7 +174,7 @@ impl Verifier {
             // Anybody can send such a token. Those who waited here use the keys of the request before.
             if refreshed.is_none_or(|at| at.elapsed() >= CONTROLLER_WAIT) {
                 // The controller also sends them over the session, in order with other changes.
-                let mut sent = self.keys.keyring.clone();
+                let mut sent = self.keys.clone();
                 if let Ok(fresh) = controller::refresh_keys(&self.node).await {
                     let has_arrived = sent.wait_for(|it| it.as_deref() == Some(&fresh));
                     let _ = timeout(CONTROLLER_WAIT, has_arrived).await;
@@ -182,11 +182,7 @@ impl Verifier {
                 *refreshed = Some(Instant::now());
             }
         } else if self.node.has_controller() {
-            let _ = timeout(
-                CONTROLLER_WAIT,
-                self.keys.keyring.clone().wait_for(Option::is_some),
-            )
-            .await;
+            let _ = timeout(CONTROLLER_WAIT, self.keys.clone().wait_for(Option::is_some)).await;
         }
     }
 
@@ -209,7 +205,7 @@ impl Verifier {
             self.await_first_keys(CONTROLLER_WAIT).await;
         }
         let mut admitted = admit();
-        if matches!(admitted, Err(Denied::UnknownKey)) && self.keys.keyring.borrow().is_none() {
+        if matches!(admitted, Err(Denied::UnknownKey)) && self.keys.borrow().is_none() {
             // An edge that has restarted is ready as soon as it has a relay, which may be before it has the keys.
             self.await_first_keys(RECONNECT_WAIT).await;
             admitted = admit();
@@ -217,12 +213,12 @@ impl Verifier {
         match admitted {
             Err(Denied::UnknownKey) if self.auth.needs_controller(token) => {
                 let access = (self.auth).admit_unverified(token, room, verb, now())?;
-                let ask = Box::pin(controller::verify_token(&self.node, token));
+                let ask = controller::verify_token(&self.node, token);
                 self.verdicts.check(token, ask).await?;
                 Ok(access)
             }
             Err(Denied::UnknownKey)
-                if !self.node.has_controller() && self.keys.keyring.borrow().is_none() =>
+                if !self.node.has_controller() && self.keys.borrow().is_none() =>
             {
                 Err(Denied::KeysUnavailable)
             }

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
+use futures_util::future::BoxFuture;
 use livekit_protocol::{
     DisconnectReason, ParticipantInfo, RegionInfo, RegionSettings, leave_request::Action as Next,
 };
 use longspan_access::auth::Denied;
 use longspan_proto::{
     control::RoomServiceRequest,
-    features::LIVEKIT_APPS,
     ids::{NodeId, RoomName},
 };
 use longspan_relay::node::{NodeInfo, Verb};
@@ -35,71 +35,83 @@ const OPENING: Duration = Duration::from_secs(2);
 
 impl Service {
     /// Serves the calls of other edges until this one stops.
-    pub async fn run(self: Arc<Self>) {
-        let (mut calls, stop) = (self.streams.node.serve(Verb::Meeting), &self.streams.stop);
-        while let Some(Some(call)) = stop.run_until_cancelled(calls.recv()).await {
-            let (service, stop) = (self.clone(), stop.clone());
-            self.streams.tasks.spawn(async move {
-                if let Some(Err(why)) = stop
-                    .run_until_cancelled(exchange::serve(&service, call))
-                    .await
-                {
-                    tracing::debug!(%why, "a call about LiveKit participants has ended");
-                }
-            });
-        }
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (mut calls, stop) = (self.streams.node.serve(Verb::Meeting), &self.streams.stop);
+            while let Some(Some(call)) = stop.run_until_cancelled(calls.recv()).await {
+                let (service, stop) = (self.clone(), stop.clone());
+                self.streams.tasks.spawn(async move {
+                    if let Some(Err(why)) = stop
+                        .run_until_cancelled(exchange::serve(&service, call))
+                        .await
+                    {
+                        tracing::debug!(%why, "a call about LiveKit participants has ended");
+                    }
+                });
+            }
+        })
     }
 
     /// Admits a client and serves its WebSocket.
-    pub async fn accept(
+    pub fn accept(
         self: &Arc<Self>,
         client: Client,
         upgrade: WebSocketUpgrade,
-    ) -> Result<Response, Refusal> {
-        let (socket, tasks) = (
-            self.connect(&client, None).await?,
-            self.streams.tasks.clone(),
-        );
-        Ok(socket::with_limits(upgrade)
-            .on_upgrade(move |websocket| tasks.track_future(socket.serve_websocket(websocket))))
+    ) -> BoxFuture<'_, Result<Response, Refusal>> {
+        Box::pin(async move {
+            let (socket, tasks) = (
+                self.connect(&client, None).await?,
+                self.streams.tasks.clone(),
+            );
+            Ok(socket::with_limits(upgrade)
+                .on_upgrade(move |websocket| tasks.track_future(socket.serve_websocket(websocket))))
+        })
     }
 
     /// Checks whether a client could join.
-    pub async fn validate(&self, client: &Client) -> Result<(), Refusal> {
-        let application = self.read(client).await?;
-        let (_, permit) = self.authorize(client, &application).await?;
-        let (room, identity) = (&permit.access.room, permit.access.identity.clone());
-        let limit = application.limit(&permit, &*self.streams.rooms.get(room)?, &self.streams.node);
-        let own = ParticipantInfo {
-            identity,
-            joined_at_ms: i64::MAX,
-            ..ParticipantInfo::default()
-        };
-        view::check_limit(&self.meeting(room).view.borrow(), &own, limit)?;
-        if self.streams.rooms.admission.alternatives().is_empty() {
-            self.streams.rooms.admission.admit(LIVEKIT)?;
-        }
-        Ok(())
+    pub fn validate<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            let application = self.read(client).await?;
+            let (_, permit) = self.authorize(client, &application).await?;
+            let (room, identity) = (&permit.access.room, permit.access.identity.clone());
+            let limit =
+                application.limit(&permit, &*self.streams.rooms.get(room)?, &self.streams.node);
+            let own = ParticipantInfo {
+                identity,
+                joined_at_ms: i64::MAX,
+                ..ParticipantInfo::default()
+            };
+            view::check_limit(&self.meeting(room).view.borrow(), &own, limit)?;
+            if self.streams.rooms.admission.alternatives().is_empty() {
+                self.streams.rooms.admission.admit(LIVEKIT)?;
+            }
+            Ok(())
+        })
     }
 
     /// The best edges for a client.
-    pub async fn regions(&self, client: &Client) -> Result<RegionSettings, Refusal> {
-        let application = self.read(client).await?;
-        let choice = (self.streams)
-            .rooms
-            .steer_when_known(application.credential(client), application.action())
-            .await?;
-        let region = |edge: NodeInfo| RegionInfo {
-            region: edge.id.to_string(),
-            url: edge.http_url,
-            distance: 0,
-        };
-        Ok(RegionSettings {
-            regions: choice
-                .best(MAX_ALTERNATIVES)
-                .into_iter()
-                .map(region)
-                .collect(),
+    pub fn regions<'a>(
+        &'a self,
+        client: &'a Client,
+    ) -> BoxFuture<'a, Result<RegionSettings, Refusal>> {
+        Box::pin(async move {
+            let application = self.read(client).await?;
+            let choice = (self.streams)
+                .rooms
+                .steer_when_known(application.credential(client), application.action())
+                .await?;
+            let region = |edge: NodeInfo| RegionInfo {
+                region: edge.id.to_string(),
+                url: edge.http_url,
+                distance: 0,
+            };
+            Ok(RegionSettings {
+                regions: choice
+                    .best(MAX_ALTERNATIVES)
+                    .into_iter()
+                    .map(region)
+                    .collect(),
+            })
         })
     }
 
@@ -157,7 +169,7 @@ impl Service {
         let config = application
             .config
             .as_ref()
-            .filter(|_| !is_open && application.has_apps && node.has_controller());
+            .filter(|_| !is_open && node.has_controller());
         let Some(config) = config else { return Ok(()) };
         let request = RoomServiceRequest {
             method: "OpenRoom".to_owned(),
@@ -222,7 +234,6 @@ impl Service {
     }
 
     async fn read(&self, client: &Client) -> Result<Application, Refusal> {
-        self.check_features().map_err(Refusal::Unavailable)?;
         let mut join = Join::parse(&client.query).map_err(Refusal::Invalid)?;
         let token = client
             .bearer
@@ -248,7 +259,6 @@ impl Service {
             config,
             received: longspan_clock::unix_seconds(),
             sid: new_sid("PA"),
-            has_apps: self.has(LIVEKIT_APPS),
         })
     }
 

@@ -6,13 +6,14 @@ use std::{
 };
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response as HttpResponse};
+use futures_util::future::BoxFuture;
 use livekit_protocol::{
     JobType, RegisterWorkerResponse, ServerMessage, WorkerMessage, WorkerPong,
     server_message::Message as Response, worker_message::Message as Request,
 };
 use longspan_access::auth::{Denied, MAX_IDENTITY, Worker};
 use longspan_clock::{unix_ms, unix_seconds};
-use longspan_proto::{control::AgentWorker, features::LIVEKIT_APPS};
+use longspan_proto::control::AgentWorker;
 use longspan_rooms::{controller, metrics::rejected};
 use parking_lot::Mutex;
 use prost::Message;
@@ -43,49 +44,47 @@ const TOKEN_LIFETIME_S: u64 = 12 * 3_600;
 
 impl Service {
     /// Admits an agent's worker and serves its WebSocket.
-    pub async fn accept_worker(
+    pub fn accept_worker(
         self: &Arc<Self>,
         client: Client,
         upgrade: WebSocketUpgrade,
-    ) -> Result<HttpResponse, Refusal> {
-        let token = client
-            .bearer
-            .or_else(|| Join::parse(&client.query).ok()?.token);
-        let token = token
-            .filter(|token| !token.is_empty())
-            .ok_or(Denied::Missing)?;
-        let worker = self.streams.rooms.authorize_worker(&token).await?;
-        self.streams.rooms.admission.admit(LIVEKIT)?;
-        if !self.has(LIVEKIT_APPS) {
-            return Err(Refusal::Unavailable(
-                "agents are off until all nodes are upgraded; see longspan status".to_owned(),
-            ));
-        } else if let Some(full) = client
-            .connection
-            .as_ref()
-            .filter(|it| !it.assign(&worker.tenant))
-        {
-            return Err(Denied::TooManyConnections {
-                limit: full.pool().limit(),
-            }
-            .into());
-        }
-        let ((own, theirs), service, tasks) =
-            (socket::pair(), self.clone(), self.streams.tasks.clone());
-        tasks.spawn(async move {
-            let _connection = client.connection;
-            if let Some(Err(why)) = service
-                .streams
-                .stop
-                .run_until_cancelled(service.serve_worker(&worker, own))
-                .await
+    ) -> BoxFuture<'_, Result<HttpResponse, Refusal>> {
+        Box::pin(async move {
+            let token = client
+                .bearer
+                .or_else(|| Join::parse(&client.query).ok()?.token);
+            let token = token
+                .filter(|token| !token.is_empty())
+                .ok_or(Denied::Missing)?;
+            let worker = self.streams.rooms.authorize_worker(&token).await?;
+            self.streams.rooms.admission.admit(LIVEKIT)?;
+            if let Some(full) = client
+                .connection
+                .as_ref()
+                .filter(|it| !it.assign(&worker.tenant))
             {
-                rejected("livekit_worker");
-                tracing::warn!(tenant = %worker.tenant, why, "an agent's worker is disconnected");
+                return Err(Denied::TooManyConnections {
+                    limit: full.pool().limit(),
+                }
+                .into());
             }
-        });
-        Ok(socket::with_limits(upgrade)
-            .on_upgrade(move |websocket| tasks.track_future(theirs.serve_websocket(websocket))))
+            let ((own, theirs), service, tasks) =
+                (socket::pair(), self.clone(), self.streams.tasks.clone());
+            tasks.spawn(async move {
+                let _connection = client.connection;
+                if let Some(Err(why)) = service
+                    .streams
+                    .stop
+                    .run_until_cancelled(service.serve_worker(&worker, own))
+                    .await
+                {
+                    rejected("livekit_worker");
+                    tracing::warn!(tenant = %worker.tenant, why, "an agent's worker is disconnected");
+                }
+            });
+            Ok(socket::with_limits(upgrade)
+                .on_upgrade(move |websocket| tasks.track_future(theirs.serve_websocket(websocket))))
+        })
     }
 
     async fn serve_worker(

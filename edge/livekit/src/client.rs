@@ -49,8 +49,6 @@ pub(crate) struct Application {
     pub sid: String,
     /// In Unix seconds.
     pub received: u64,
-    /// All nodes have the feature `livekit_apps`.
-    pub has_apps: bool,
 }
 
 impl Application {
@@ -82,11 +80,7 @@ impl Application {
         let meet = Meet {
             began: self.ticket.began,
             is_agent: own.kind() == Kind::Agent,
-            livekit: if self.has_apps {
-                own.encode_to_vec().into()
-            } else {
-                Default::default()
-            },
+            livekit: own.encode_to_vec().into(),
         };
         Action::Meet(self.room.clone(), meet)
     }

@@ -7,7 +7,7 @@ use std::{
 
 use livekit_protocol::ServerInfo;
 use longspan_messages::Messages;
-use longspan_proto::{features, ids::RoomName};
+use longspan_proto::ids::RoomName;
 use longspan_rooms::Room;
 use longspan_streams::Streams;
 use longspan_webrtc::{IceServers, Server};
@@ -45,15 +45,6 @@ impl Service {
         })
     }
 
-    /// Whether all nodes have a feature.
-    pub(crate) fn has(&self, feature: features::Feature) -> bool {
-        let directory = self.streams.node.directory().borrow().clone();
-        directory
-            .nodes
-            .values()
-            .all(|node| feature.is_in(node.features))
-    }
-
     pub(crate) fn server_info(&self) -> ServerInfo {
         ServerInfo {
             version: VERSION.to_owned(),
@@ -63,17 +54,6 @@ impl Service {
             debug_info: format!("Longspan {}", env!("CARGO_PKG_VERSION")),
             agent_protocol: 1,
             ..ServerInfo::default()
-        }
-    }
-
-    /// An older relay would reject the calls between edges, and an older edge would hide its publishers.
-    pub(crate) fn check_features(&self) -> Result<(), String> {
-        match self.has(features::LIVEKIT) {
-            true => Ok(()),
-            false => Err(
-                "LiveKit's protocol is off until all nodes are upgraded; see longspan status"
-                    .to_owned(),
-            ),
         }
     }
 

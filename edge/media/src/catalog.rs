@@ -67,22 +67,21 @@ pub struct Catalog {
     /// The HLS media sequence number of group 0.
     #[serde(default)]
     pub hls_base: u64,
-    /// The HLS discontinuity sequence number before the first of `hls_breaks`. Absent in catalogs of
-    /// earlier releases.
+    /// The HLS discontinuity sequence number before the first of `hls_breaks`. Absent: it follows from
+    /// `hls_base`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hls_discontinuity: Option<u32>,
     /// The groups at which a decoder config changed: the newest [`MAX_BREAKS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hls_breaks: Vec<u64>,
-    /// The HLS target duration in seconds, once the first group is complete. Absent in catalogs of earlier releases.
+    /// The HLS target duration in seconds, once the first group is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hls_target: Option<u64>,
     /// The newest groups that follow a group of several HLS segments, each with the number of additional segments
     /// before it in the generation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hls_splits: Vec<(u64, u64)>,
-    /// The wall clock at timestamp 0, in µs since the Unix epoch, once the first group has begun. Absent in catalogs of
-    /// earlier releases.
+    /// The wall clock at timestamp 0, in µs since the Unix epoch, once the first group has begun.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<i64>,
     /// The transcoding limit of the publisher's edge, while it keeps this stream from being transcoded.
@@ -100,8 +99,8 @@ pub struct Catalog {
     /// The publisher's program, from its metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encoder: Option<String>,
-    /// The audio in Opus, for WebRTC. Outside `tracks`, which has what all other players take, so that these,
-    /// and edges of earlier releases, never see it.
+    /// The audio in Opus, for WebRTC. Outside `tracks`, which has what all other players take, so that these
+    /// never see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opus: Option<OpusTrack>,
     /// There is a track with that Opus only while it is [among the loudest](crate::voices) of its room.
@@ -528,12 +527,12 @@ mod tests {
         assert_eq!(catalog.hls_breaks.len(), MAX_BREAKS);
         let back = Catalog::decode(&catalog.encode().unwrap()).unwrap();
         assert_eq!(back, catalog);
-        // Without the field, as in earlier releases. Android reads 31 bits.
-        let old = Catalog {
+        // Without the field. Android reads 31 bits.
+        let first = Catalog {
             hls_base: 1_798_000_000,
             ..example()
         };
-        assert!(i32::try_from(old.discontinuity(7)).is_ok());
+        assert!(i32::try_from(first.discontinuity(7)).is_ok());
     }
 
     #[test]

@@ -11,12 +11,11 @@ use std::{
 };
 
 use axum::{extract::ws::WebSocketUpgrade, response::Response};
-use longspan_access::auth::Access;
+use longspan_access::auth::{Access, MAX_IDENTITY};
 use longspan_proto::{
     control::{answer::Reply, query::Request},
-    features::SCHEDULING,
     ids::RoomName,
-    wire::envelope::{Envelope, MAX_MEMBER, MAX_MEMBER_OF_OLDER_NODES},
+    wire::envelope::{Envelope, MAX_MEMBER},
 };
 use longspan_relay::node::IncomingQuery;
 use longspan_rooms::{
@@ -74,16 +73,6 @@ pub enum JoinRefused {
     /// The limit on members is reached.
     #[error("this edge has reached its limit of {limit} members (limits.members); try another")]
     TooManyMembers {
-        /// The limit.
-        limit: usize,
-    },
-    /// The identity is too long for a member's name.
-    #[error(
-        "the token's subject has {len} bytes; the limit for members is {limit} until all nodes are upgraded"
-    )]
-    NameTooLong {
-        /// Its length in bytes.
-        len: usize,
         /// The limit.
         limit: usize,
     },
@@ -154,7 +143,7 @@ impl Messages {
         let (context, access) = (self.context.clone(), &permit.access);
         let (upgrade, encoding) =
             socket::negotiate(upgrade).map_err(JoinRefused::UnknownSubprotocol)?;
-        let name = name(access, &context.rooms)?;
+        let name = name(access);
         context.rooms.admission.admit(WEBSOCKET)?;
         let limit = context.limits.members;
         let slot = context
@@ -210,10 +199,7 @@ impl Messages {
 
     /// Publishes for a user of another protocol. `None` at the limit of members.
     pub fn poster(self: &Arc<Self>, room: Arc<Room>, access: &Access) -> Option<Poster> {
-        let (name, slot) = (
-            name(access, &self.context.rooms).ok()?,
-            self.context.slot(&access.room.tenant)?,
-        );
+        let (name, slot) = (name(access), self.context.slot(&access.room.tenant)?);
         // Without a name it gets no direct message, which would count as delivered.
         let membership = self.join(
             room,
@@ -333,19 +319,10 @@ async fn erase_views(
 }
 
 /// The member's name: the token's subject, or a random one.
-fn name(access: &Access, rooms: &Rooms) -> Result<Arc<str>, JoinRefused> {
-    let are_all_upgraded = || {
-        let directory = rooms.node.directory().borrow().clone();
-        (directory.nodes.values()).all(|node| SCHEDULING.is_in(node.features))
-    };
-    match access.identity.len() {
-        0 => Ok(format!("m-{:016x}", rand::random::<u64>()).into()),
-        len if len <= MAX_MEMBER_OF_OLDER_NODES || (len <= MAX_MEMBER && are_all_upgraded()) => {
-            Ok(access.identity.as_str().into())
-        }
-        len => Err(JoinRefused::NameTooLong {
-            len,
-            limit: MAX_MEMBER_OF_OLDER_NODES,
-        }),
+fn name(access: &Access) -> Arc<str> {
+    const { assert!(MAX_IDENTITY <= MAX_MEMBER) };
+    match access.identity.as_str() {
+        "" => format!("m-{:016x}", rand::random::<u64>()).into(),
+        identity => identity.into(),
     }
 }

@@ -10,12 +10,11 @@ use longspan_access::{
 };
 use longspan_clock::{unix_ms, unix_time};
 use longspan_proto::{
-    control::UserKeys,
     ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
 use longspan_relay::pools::Slot;
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
 
 use crate::{
     permit::{Meet, Permit},
@@ -195,11 +194,6 @@ impl Rooms {
     /// Replaces whose tokens are accepted from now on. An error changes nothing.
     pub fn change_auth(&self, config: &auth::Config) -> Result<(), auth::ConfigError> {
         self.verifier.auth.change(config)
-    }
-
-    /// The content of the key file (`auth.jwt_keys`), as a controller sent it last.
-    pub fn key_file(&self) -> watch::Receiver<Option<UserKeys>> {
-        self.verifier.keys.file.clone()
     }
 
     /// Checks the token or stream key, and the room's control: the part of [`authorize`](Rooms::authorize) that

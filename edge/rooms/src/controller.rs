@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use longspan_access::CONTROLLER_WAIT;
 use longspan_proto::{
     control::{
@@ -30,35 +31,37 @@ pub fn acts_at_once(node: &Handle) -> bool {
 }
 
 /// The same as [`control_room`], after the controller has learnt of the room and of its earlier actions.
-pub async fn administer(
-    node: &Handle,
-    room: &Room,
-    actor: &str,
-    request: &HttpRequest,
-) -> Result<HttpReply, ClaimError> {
-    let sent = control_room(node, room.name(), actor, request);
-    if !may_act(node) {
-        return sent.await;
-    }
-    let in_order = async {
-        room.known(CONTROLLER_WAIT).await;
-        let earlier = &RoomActions {
-            node: node.id().to_string(),
-            actions: node.actions(room.name()),
-        };
-        // Otherwise a ban that is recorded later would undo this unban.
-        if request.method != "GET" && !earlier.actions.is_empty() {
-            node.request(|mut session| async move {
-                session.client.record_actions(earlier.clone()).await
-            })
-            .await?;
+pub fn administer<'a>(
+    node: &'a Handle,
+    room: &'a Room,
+    actor: &'a str,
+    request: &'a HttpRequest,
+) -> BoxFuture<'a, Result<HttpReply, ClaimError>> {
+    Box::pin(async move {
+        let sent = control_room(node, room.name(), actor, request);
+        if !may_act(node) {
+            return sent.await;
         }
-        sent.await
-    };
-    let late = |_| ClaimError::Unavailable(format!("no response within {MODERATION_WAIT:?}"));
-    timeout(MODERATION_WAIT, Box::pin(in_order))
-        .await
-        .map_err(late)?
+        let in_order = async {
+            room.known(CONTROLLER_WAIT).await;
+            let earlier = &RoomActions {
+                node: node.id().to_string(),
+                actions: node.actions(room.name()),
+            };
+            // Otherwise a ban that is recorded later would undo this unban.
+            if request.method != "GET" && !earlier.actions.is_empty() {
+                node.request(|mut session| async move {
+                    session.client.record_actions(earlier.clone()).await
+                })
+                .await?;
+            }
+            sent.await
+        };
+        let late = |_| ClaimError::Unavailable(format!("no response within {MODERATION_WAIT:?}"));
+        timeout(MODERATION_WAIT, Box::pin(in_order))
+            .await
+            .map_err(late)?
+    })
 }
 
 /// Whether a reply leaves the request to this edge: no controller has answered, or its store is down.
@@ -70,58 +73,78 @@ pub fn is_left_to_edge(node: &Handle, reply: &Result<HttpReply, ClaimError>) -> 
 }
 
 /// Sends a request of the room's administrator `actor` to the operator API.
-pub async fn control_room(
-    node: &Handle,
-    room: &RoomName,
-    actor: &str,
-    request: &HttpRequest,
-) -> Result<HttpReply, ClaimError> {
-    node.request(|mut session| async move {
-        let request = ControlRequest {
-            session: session.id,
-            edge: node.id().to_string(),
-            tenant: room.tenant.to_string(),
-            room: room.room.to_string(),
-            actor: actor.into(),
-            request: Some(request.clone()),
-        };
-        session.client.control_room(request).await
+pub fn control_room<'a>(
+    node: &'a Handle,
+    room: &'a RoomName,
+    actor: &'a str,
+    request: &'a HttpRequest,
+) -> BoxFuture<'a, Result<HttpReply, ClaimError>> {
+    Box::pin(async move {
+        node.request(|mut session| async move {
+            let request = ControlRequest {
+                session: session.id,
+                edge: node.id().to_string(),
+                tenant: room.tenant.to_string(),
+                room: room.room.to_string(),
+                actor: actor.into(),
+                request: Some(request.clone()),
+            };
+            session.client.control_room(request).await
+        })
+        .await
     })
-    .await
 }
 
 /// Passes on a call of LiveKit's server API. `request.edge` is set here.
-pub async fn room_service(
+pub fn room_service(
     node: &Handle,
     mut request: RoomServiceRequest,
-) -> Result<RoomServiceReply, ClaimError> {
-    request.edge = node.id().to_string();
-    let request = &request;
-    node.request(|mut session| async move { session.client.room_service(request.clone()).await })
+) -> BoxFuture<'_, Result<RoomServiceReply, ClaimError>> {
+    Box::pin(async move {
+        request.edge = node.id().to_string();
+        let request = &request;
+        node.request(
+            |mut session| async move { session.client.room_service(request.clone()).await },
+        )
         .await
+    })
 }
 
 /// Reports an agent's worker.
-pub async fn agents(node: &Handle, worker: &AgentWorker) -> Result<AgentJobs, ClaimError> {
-    node.request(|mut session| async move { session.client.agents(worker.clone()).await })
-        .await
+pub fn agents<'a>(
+    node: &'a Handle,
+    worker: &'a AgentWorker,
+) -> BoxFuture<'a, Result<AgentJobs, ClaimError>> {
+    Box::pin(async move {
+        node.request(|mut session| async move { session.client.agents(worker.clone()).await })
+            .await
+    })
 }
 
 /// Lists, finds, adds or deletes slides. `request.edge` is set here.
-pub async fn decks(node: &Handle, mut request: DecksRequest) -> Result<DecksReply, ClaimError> {
-    request.edge = node.id().to_string();
-    let request = &request;
-    node.request(|mut session| async move { session.client.decks(request.clone()).await })
-        .await
+pub fn decks(
+    node: &Handle,
+    mut request: DecksRequest,
+) -> BoxFuture<'_, Result<DecksReply, ClaimError>> {
+    Box::pin(async move {
+        request.edge = node.id().to_string();
+        let request = &request;
+        node.request(|mut session| async move { session.client.decks(request.clone()).await })
+            .await
+    })
 }
 
 /// Looks up recordings. `request.edge` is set here.
-pub async fn find_recordings(
+pub fn find_recordings(
     node: &Handle,
     mut request: FindRecordingsRequest,
-) -> Result<FoundRecordings, ClaimError> {
-    request.edge = node.id().to_string();
-    let request = &request;
-    node.request(|mut session| async move { session.client.find_recordings(request.clone()).await })
+) -> BoxFuture<'_, Result<FoundRecordings, ClaimError>> {
+    Box::pin(async move {
+        request.edge = node.id().to_string();
+        let request = &request;
+        node.request(
+            |mut session| async move { session.client.find_recordings(request.clone()).await },
+        )
         .await
+    })
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use longspan_access::{
     RECONNECT_WAIT,
     auth::Denied,
@@ -75,40 +76,43 @@ impl Moderation<'_> {
 
 impl Rooms {
     /// Stores and enforces the moderations of `actor`, and waits until the room's other edges do.
-    pub async fn moderate(
-        &self,
-        room: &Room,
-        actor: &str,
-        moderations: Vec<Moderation<'_>>,
-        reason: &str,
-    ) -> Result<Applied, String> {
-        let (name, mut question) = (room.name(), Question::default());
-        for moderation in moderations {
-            let revision = room.state().borrow().as_ref().map_or(0, |it| it.revision);
-            let mut known = Details {
-                reason: reason.to_owned(),
-                revision,
-                ..Details::default()
-            };
-            // Actions apply in the order of their times, and other edges have other clocks.
-            let last_ms = self.node.actions(name).last().map_or(0, |it| it.at_ms);
-            let now_ms = unix_ms().max(last_ms.saturating_add(1));
-            let (at_ms, change) = room.with_control(|it| moderation.change(it, now_ms, &mut known));
-            question.action = format!("{:032x}", rand::random::<u128>());
-            let action = RoomAction {
-                id: question.action.clone(),
-                tenant: name.tenant.to_string(),
-                room: name.room.to_string(),
-                at_ms,
-                edge: String::new(),
-                actor: actor.to_owned(),
-                change: Some(change),
-                details: serde_json::to_string(&known).map_err(|why| why.to_string())?,
-            };
-            self.node.act(action).await?;
-        }
-        let (_, unreached) = self.survey(room, &question).await;
-        Ok(Applied { unreached })
+    pub fn moderate<'a>(
+        &'a self,
+        room: &'a Room,
+        actor: &'a str,
+        moderations: Vec<Moderation<'a>>,
+        reason: &'a str,
+    ) -> BoxFuture<'a, Result<Applied, String>> {
+        Box::pin(async move {
+            let (name, mut question) = (room.name(), Question::default());
+            for moderation in moderations {
+                let revision = room.state().borrow().as_ref().map_or(0, |it| it.revision);
+                let mut known = Details {
+                    reason: reason.to_owned(),
+                    revision,
+                    ..Details::default()
+                };
+                // Actions apply in the order of their times, and other edges have other clocks.
+                let last_ms = self.node.actions(name).last().map_or(0, |it| it.at_ms);
+                let now_ms = unix_ms().max(last_ms.saturating_add(1));
+                let (at_ms, change) =
+                    room.with_control(|it| moderation.change(it, now_ms, &mut known));
+                question.action = format!("{:032x}", rand::random::<u128>());
+                let action = RoomAction {
+                    id: question.action.clone(),
+                    tenant: name.tenant.to_string(),
+                    room: name.room.to_string(),
+                    at_ms,
+                    edge: String::new(),
+                    actor: actor.to_owned(),
+                    change: Some(change),
+                    details: serde_json::to_string(&known).map_err(|why| why.to_string())?,
+                };
+                self.node.act(action).await?;
+            }
+            let (_, unreached) = self.survey(room, &question).await;
+            Ok(Applied { unreached })
+        })
     }
 
     /// Checks a call of LiveKit's server API as a controller would. Returns its room and its actor.

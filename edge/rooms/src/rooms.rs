@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use longspan_access::{Verifier, auth::Auth, saved_keys::SavedKeys, webhook::Webhook};
 use longspan_clock::unix_ms;
 use longspan_proto::ids::RoomName;
@@ -134,21 +135,23 @@ impl Rooms {
     }
 
     /// Follows drains, saves keys and removes unused rooms, until the edge stops.
-    pub async fn run(self: Arc<Self>) {
-        let sweep = async {
-            loop {
-                sleep(SWEEP).await;
-                self.sweep(now());
-            }
-        };
-        let all = async {
-            tokio::join!(
-                self.admission.follow_directory(),
-                self.verifier.save_keys(),
-                sweep
-            )
-        };
-        self.stop.run_until_cancelled(all).await;
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let sweep = async {
+                loop {
+                    sleep(SWEEP).await;
+                    self.sweep(now());
+                }
+            };
+            let all = async {
+                tokio::join!(
+                    self.admission.follow_directory(),
+                    self.verifier.save_keys(),
+                    sweep
+                )
+            };
+            self.stop.run_until_cancelled(all).await;
+        })
     }
 
     /// Why no user could be admitted, as text for `/readyz`.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, error::Error, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use longspan_api::UnreachedEdge;
 use longspan_proto::{
@@ -49,37 +50,44 @@ pub struct Answer {
     /// The number of members.
     #[prost(uint32, tag = 3)]
     pub members: u32,
-    /// The edge does not record the room. One before 0.6.0 never says so.
+    /// The edge does not record the room.
     #[prost(bool, tag = 4)]
     pub is_no_recorder: bool,
 }
 
+/// The answers by edge.
+pub type Answers = Vec<(NodeId, Answer)>;
+
 impl Rooms {
     /// Asks all edges that are known to serve a room, also this one. Returns their answers, and those that gave none.
-    pub async fn survey(
-        &self,
-        room: &Room,
-        question: &Question,
-    ) -> (Vec<(NodeId, Answer)>, Vec<UnreachedEdge>) {
-        let state = room.state().borrow().clone().unwrap_or_default();
-        let mut edges = BTreeSet::from_iter(state.edges.iter().flat_map(|it| NodeId::new(it)));
-        edges.insert(self.node.id().clone());
-        let mut asked = Vec::new();
-        for edge in &edges {
-            asked.push(timeout(TIMEOUT, self.ask(edge, room.name(), question)));
-        }
-        let results = join_all(asked).await;
-        let (mut answers, mut unreached) = (Vec::new(), Vec::new());
-        for (edge, result) in edges.into_iter().zip(results) {
-            match result.unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}").into())) {
-                Ok(answer) => answers.push((edge, answer)),
-                Err(why) => unreached.push(UnreachedEdge {
-                    edge: edge.into(),
-                    reason: why.to_string(),
-                }),
+    pub fn survey<'a>(
+        &'a self,
+        room: &'a Room,
+        question: &'a Question,
+    ) -> BoxFuture<'a, (Answers, Vec<UnreachedEdge>)> {
+        Box::pin(async move {
+            let state = room.state().borrow().clone().unwrap_or_default();
+            let mut edges = BTreeSet::from_iter(state.edges.iter().flat_map(|it| NodeId::new(it)));
+            edges.insert(self.node.id().clone());
+            let mut asked = Vec::new();
+            for edge in &edges {
+                asked.push(timeout(TIMEOUT, self.ask(edge, room.name(), question)));
             }
-        }
-        (answers, unreached)
+            let results = join_all(asked).await;
+            let (mut answers, mut unreached) = (Vec::new(), Vec::new());
+            for (edge, result) in edges.into_iter().zip(results) {
+                match result
+                    .unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}").into()))
+                {
+                    Ok(answer) => answers.push((edge, answer)),
+                    Err(why) => unreached.push(UnreachedEdge {
+                        edge: edge.into(),
+                        reason: why.to_string(),
+                    }),
+                }
+            }
+            (answers, unreached)
+        })
     }
 
     async fn ask(
@@ -108,21 +116,23 @@ impl Rooms {
     }
 
     /// Answers other edges, until the edge stops.
-    pub async fn serve_surveys(self: Arc<Self>) {
-        let (mut calls, mut served) = (self.node.serve(Verb::Participants), JoinSet::new());
-        loop {
-            let call = tokio::select! {
-                Some(call) = calls.recv(), if served.len() < MAX_SERVED => call,
-                Some(_) = served.join_next() => continue,
-                () = self.stop.cancelled() => return,
-            };
-            let rooms = self.clone();
-            served.spawn(async move {
-                if let Ok(Err(why)) = timeout(TIMEOUT, rooms.serve_survey(call)).await {
-                    tracing::debug!(%why, "cannot tell an edge of a room's participants");
-                }
-            });
-        }
+    pub fn serve_surveys(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (mut calls, mut served) = (self.node.serve(Verb::Participants), JoinSet::new());
+            loop {
+                let call = tokio::select! {
+                    Some(call) = calls.recv(), if served.len() < MAX_SERVED => call,
+                    Some(_) = served.join_next() => continue,
+                    () = self.stop.cancelled() => return,
+                };
+                let rooms = self.clone();
+                served.spawn(async move {
+                    if let Ok(Err(why)) = timeout(TIMEOUT, rooms.serve_survey(call)).await {
+                        tracing::debug!(%why, "cannot tell an edge of a room's participants");
+                    }
+                });
+            }
+        })
     }
 
     async fn serve_survey(&self, call: IncomingCall) -> Result<(), Failure> {

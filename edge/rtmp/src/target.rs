@@ -4,6 +4,7 @@ use longspan_proto::{
     ids::{NameError, Room, Stream},
     stream_key::{self, StreamKey},
 };
+use percent_encoding::percent_decode_str;
 
 /// The application of all streams: `rtmp://HOST/live/…`.
 pub const APP: &str = "live";
@@ -89,10 +90,10 @@ impl Target {
             .find_map(|part| {
                 let (_, query) = split(part);
                 let mut pairs = query
-                    .split(['&', '?'])
-                    .filter_map(|pair| pair.split_once('='));
-                let (_, value) = pairs.find(|(key, _)| *key == name)?;
-                Some(percent_decode(value))
+                    .split('?')
+                    .flat_map(|it| form_urlencoded::parse(it.as_bytes()));
+                let (_, value) = pairs.find(|(key, _)| key == name)?;
+                Some(value.into_owned())
             })
     }
 }
@@ -110,22 +111,7 @@ fn split(part: &str) -> (String, String) {
 
 /// Decodes percent-encoding (RFC 3986 §2.1). Leaves invalid sequences unchanged.
 fn percent_decode(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut left = text.as_bytes();
-    while let Some((first, rest)) = left.split_first() {
-        let hex = |b: u8| (b as char).to_digit(16).map(|d| d as u8);
-        match (first, rest) {
-            (b'%', [high, low, rest @ ..]) if hex(*high).is_some() && hex(*low).is_some() => {
-                bytes.push(hex(*high).unwrap_or(0) << 4 | hex(*low).unwrap_or(0));
-                left = rest;
-            }
-            _ => {
-                bytes.push(*first);
-                left = rest;
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

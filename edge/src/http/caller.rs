@@ -1,6 +1,6 @@
 //! Who sent a request, and whether that user may do what it requests.
 
-use std::{convert::Infallible, net::IpAddr, sync::Arc};
+use std::{borrow::Cow, convert::Infallible, net::IpAddr, sync::Arc};
 
 use axum::{
     extract::{ConnectInfo, FromRequestParts},
@@ -17,6 +17,7 @@ pub(crate) struct Caller {
     rooms: Arc<Rooms>,
     authorization: Option<HeaderValue>,
     query: Option<String>,
+    query_token: Option<String>,
     address: IpAddr,
     connection: Option<Arc<Slot>>,
 }
@@ -36,6 +37,7 @@ impl FromRequestParts<Arc<Shared>> for Caller {
             rooms: shared.rooms.clone(),
             authorization: parts.headers.get(header::AUTHORIZATION).cloned(),
             query: parts.uri.query().map(str::to_owned),
+            query_token: parts.uri.query().and_then(query_token).map(Cow::into_owned),
             address: proxies.client(peer, forwarded.map(|value| value.as_bytes())),
             connection: parts.extensions.get().cloned(),
         })
@@ -60,18 +62,18 @@ impl Caller {
 
     /// Its token or stream key.
     pub(super) fn token(&self) -> Option<&str> {
-        token(self.authorization.as_ref(), self.query())
+        token(self.authorization.as_ref(), self.query_token.as_deref())
     }
 
     /// `skips=1` in the query: repeated state may be left out for this member. It is in the query
     /// and not in the `hello`, because edges refuse unknown fields but ignore unknown queries.
     pub(crate) fn skips(&self) -> bool {
-        self.pairs().any(|pair| pair == "skips=1")
+        self.parameter("skips").as_deref() == Some("1")
     }
 
     /// `history=1` in the query: the member requests the room's newest `log` messages.
     pub(crate) fn history(&self) -> bool {
-        self.pairs().any(|pair| pair == "history=1")
+        self.parameter("history").as_deref() == Some("1")
     }
 
     /// The whole query; empty without one.
@@ -80,14 +82,9 @@ impl Caller {
     }
 
     /// The value of a query parameter.
-    pub(super) fn parameter(&self, name: &str) -> Option<&str> {
-        self.pairs()
-            .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
-    }
-
-    /// The query parameter with the token: its name and the token.
-    pub(super) fn query_token(&self) -> Option<(&str, &str)> {
-        query_token(self.query())
+    pub(super) fn parameter(&self, name: &str) -> Option<Cow<'_, str>> {
+        let mut parameters = form_urlencoded::parse(self.query().as_bytes());
+        parameters.find_map(|(key, value)| (key == name).then_some(value))
     }
 
     /// The token or stream key, with the client's address.
@@ -128,6 +125,7 @@ impl Caller {
             rooms: self.rooms.clone(),
             authorization: None,
             query: Some(directives.collect::<Vec<_>>().join("&")),
+            query_token: None,
             address: self.address,
             connection: self.connection.clone(),
         }
@@ -138,25 +136,25 @@ impl Caller {
         self.authorization.is_some()
     }
 
-    /// The parameters of the query, as `name=value`.
+    /// The parameters of the query, as `name=value` and still encoded, for other URLs.
     pub(super) fn pairs(&self) -> impl Iterator<Item = &str> {
         self.query.iter().flat_map(|query| query.split('&'))
     }
 }
 
-/// `Authorization: Bearer`, else `token` or `jwt` in the query. No form of a token needs percent-encoding.
-fn token<'a>(authorization: Option<&'a HeaderValue>, query: &'a str) -> Option<&'a str> {
+/// `Authorization: Bearer`, else the token in the query.
+fn token<'a>(authorization: Option<&'a HeaderValue>, in_query: Option<&'a str>) -> Option<&'a str> {
     let bearer = authorization
         .and_then(|value| value.to_str().ok()?.split_once(' '))
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
         .map(|(_, token)| token.trim());
-    bearer.or_else(|| query_token(query).map(|(_, token)| token))
+    bearer.or(in_query)
 }
 
-/// The first parameter with a token: its name and the token.
-pub(super) fn query_token(query: &str) -> Option<(&str, &str)> {
-    let mut parameters = query.split('&').filter_map(|pair| pair.split_once('='));
-    parameters.find(|(name, _)| matches!(*name, "token" | "jwt"))
+/// The value of the first parameter `token` or `jwt`.
+pub(super) fn query_token(query: &str) -> Option<Cow<'_, str>> {
+    let mut parameters = form_urlencoded::parse(query.as_bytes());
+    parameters.find_map(|(name, value)| matches!(&*name, "token" | "jwt").then_some(value))
 }
 
 #[cfg(test)]
@@ -166,10 +164,12 @@ mod tests {
     #[test]
     fn a_token_comes_by_header_or_query() {
         let [bearer, basic] = ["Bearer a.b.c", "Basic dTpw"].map(HeaderValue::from_static);
-        assert_eq!(token(Some(&bearer), "token=x"), Some("a.b.c"));
-        assert_eq!(token(None, "v=1&token=x.y"), Some("x.y"));
-        assert_eq!(token(None, "jwt=x.y"), Some("x.y"));
-        assert_eq!(token(Some(&basic), ""), None);
-        assert_eq!(token(None, "tokens=1"), None);
+        assert_eq!(token(Some(&bearer), Some("x")), Some("a.b.c"));
+        assert_eq!(token(None, Some("x")), Some("x"));
+        assert_eq!(token(Some(&basic), None), None);
+        for query in ["v=1&token=x.y", "jwt=x.y", "token=x%2Ey"] {
+            assert_eq!(query_token(query).as_deref(), Some("x.y"));
+        }
+        assert_eq!(query_token("tokens=1"), None);
     }
 }

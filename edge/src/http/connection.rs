@@ -59,7 +59,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, mut accepted: Accepted, router: R
         && is_webrtc(first)
     {
         let (tcp, _permit) = accepted.into_tcp();
-        return Box::pin(webrtc.serve_tcp(tcp)).await;
+        return webrtc.serve_tcp(tcp).await;
     }
     let Some((socket, slot)) = Box::pin(accepted.open()).await else {
         return;

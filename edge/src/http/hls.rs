@@ -21,7 +21,7 @@ use longspan_streams::{Streams, hls::PlaylistError, subscribe::WatchError};
 use utoipa::IntoParams;
 
 use super::{
-    caller::Caller,
+    caller::{Caller, query_token},
     error::{ApiError, Errors},
 };
 use crate::shared::Shared;
@@ -273,11 +273,9 @@ async fn playlist(
 
 /// Players request segments without the playlist's query, so the URIs have to repeat a token from it.
 fn uri_query(caller: &Caller) -> String {
-    let token = caller
-        .query_token()
-        .map(|(name, token)| format!("{name}={token}"));
+    let token = caller.pairs().find(|pair| query_token(pair).is_some());
     let no_cdn = caller.pairs().find(|pair| *pair == NO_CDN);
-    Vec::from_iter(token.as_deref().into_iter().chain(no_cdn)).join("&")
+    Vec::from_iter(token.into_iter().chain(no_cdn)).join("&")
 }
 
 /// A playlist or segment of captions.

@@ -51,10 +51,14 @@ pub(super) async fn file(
 ) -> Result<Response, ApiError> {
     let Path((room, file)) = path?;
     let (stream, format, content_type) = split(&file)?;
-    let format = with_audio(format, caller.parameter("audio"))?;
-    let video = video(caller.parameter("video"))?;
+    let format = with_audio(format, caller.parameter("audio").as_deref())?;
+    let video = video(caller.parameter("video").as_deref())?;
     let action = Action::Watch(Room::new(&room)?, ids::Stream::new(stream)?);
-    let rendition = caller.parameter("track").map(Track::new).transpose()?;
+    let rendition = caller
+        .parameter("track")
+        .as_deref()
+        .map(Track::new)
+        .transpose()?;
     let streams = &shared.streams;
     let permit = caller
         .authorize(Protocol::http(format.name()), action)

@@ -60,9 +60,6 @@ impl From<JoinRefused> for ApiError {
             JoinRefused::TooManyMembers { limit } => {
                 error(StatusCode::SERVICE_UNAVAILABLE, "too_many_members").with_limit(limit)
             }
-            JoinRefused::NameTooLong { limit, .. } => {
-                error(StatusCode::FORBIDDEN, "name_too_long").with_limit(limit)
-            }
             JoinRefused::UnknownSubprotocol(_) => {
                 error(StatusCode::BAD_REQUEST, "unknown_subprotocol")
             }

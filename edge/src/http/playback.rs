@@ -50,7 +50,7 @@ pub(super) async fn probe(
 ) -> Result<Response, ApiError> {
     let Path((room, stream)) = path?;
     let action = Action::Report(Room::new(&room)?, Stream::new(&stream)?);
-    let bytes = caller.parameter("bytes").unwrap_or("0");
+    let bytes = caller.parameter("bytes").unwrap_or("0".into());
     let size = bytes.parse().ok().filter(|size| *size <= MAX_PROBE);
     let size: usize = size.ok_or_else(|| {
         let message = format!("bytes={bytes:?} is not a number from 0 to {MAX_PROBE}");

@@ -131,7 +131,7 @@ pub(super) async fn list(
         tenant: permit.access.room.tenant.to_string(),
         room: permit.access.room.room.to_string(),
         id: caller.parameter("id").unwrap_or_default().into(),
-        avoids_cdn: caller.parameter("cdn") == Some("0"),
+        avoids_cdn: caller.parameter("cdn").as_deref() == Some("0"),
         ..FindRecordingsRequest::default()
     };
     let found = controller::find_recordings(&streams.node, request).await;
@@ -162,19 +162,21 @@ pub(super) async fn export(
         exporter: Some(access.identity),
         ..FindRecordingsRequest::default()
     };
-    let refused = |why| ApiError::new(StatusCode::CONFLICT, "export_refused", why);
     match controller::find_recordings(&streams.node, request)
         .await
         .map(|mut found| found.recordings.pop())
     {
-        Ok(Some(found)) if found.export.is_some() => Ok(Json(found.into())),
-        Ok(Some(_)) => Err(refused("the controller runs an older release".into())),
+        Ok(Some(found)) => Ok(Json(found.into())),
         Ok(None) => Err(ApiError::new(
             StatusCode::NOT_FOUND,
             "unknown_recording",
             "the room has no such recording".into(),
         )),
-        Err(ClaimError::Refused { message }) => Err(refused(message)),
+        Err(ClaimError::Refused { message }) => Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "export_refused",
+            message,
+        )),
         Err(error) => Err(ReplayError::from(error).into()),
     }
 }

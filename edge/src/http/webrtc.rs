@@ -62,7 +62,7 @@ pub(super) async fn publish(
     shared.rooms.admission.admit(WHIP)?;
     let source = caller
         .parameter("content")
-        .map(str::parse::<VideoSource>)
+        .map(|content| content.parse::<VideoSource>())
         .transpose();
     let source = source.map_err(|error| {
         ApiError::new(StatusCode::BAD_REQUEST, "invalid_query", error.to_string())

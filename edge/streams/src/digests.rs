@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use longspan_media::hls::Name;
+use longspan_proto::text;
 
 /// The most hashes that a stream keeps: more than a playlist lists. The oldest is dropped first.
 const MAX_DIGESTS: usize = 32;
@@ -19,9 +20,7 @@ impl Digests {
         if let Some((_, known)) = self.0.iter().find(|(it, _)| *it == name) {
             return known.clone();
         }
-        let hash = digest(&SHA256, segment);
-        let hex = hash.as_ref().iter().map(|byte| format!("{byte:02x}"));
-        let hex = Bytes::from(hex.collect::<String>());
+        let hex = Bytes::from(text::hex(digest(&SHA256, segment).as_ref()));
         self.0.truncate(MAX_DIGESTS - 1);
         self.0.push_front((name, hex.clone()));
         hex

@@ -20,7 +20,7 @@ pub(crate) async fn request(
     Ok(())
 }
 
-/// Whether the publisher's edge confirms that `identity` publishes the stream. An older edge confirms nothing.
+/// Whether the publisher's edge confirms that `identity` publishes the stream.
 pub(crate) async fn is_published_by(
     node: &Handle,
     (room, stream): &(RoomName, Stream),

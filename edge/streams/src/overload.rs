@@ -59,7 +59,7 @@ impl Streams {
         EdgeLoad {
             sessions: viewers + publishers as u32,
             viewers,
-            // Other edges, also those of older releases, then take it for full.
+            // Other edges then take it for full.
             max_viewers: match self.is_overloaded() {
                 _ if self.rooms.admission.will_stop() => 0,
                 true => viewers,

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use longspan_jobs::Jobs;
 use longspan_proto::control::{Publication, Witness, answer::Reply, query::Request};
 use longspan_relay::{
@@ -81,38 +82,40 @@ impl Streams {
     }
 
     /// Answers the controller and forwards key frame requests to publishers, until the edge stops.
-    pub async fn run(self: Arc<Self>) {
-        let key_frames = async {
-            let mut calls = self.node.serve(Verb::KeyFrame);
-            while let Some(call) = calls.recv().await {
-                let served = key_frame::serve(
-                    call,
-                    |stream| self.publications.request_key_frame(stream),
-                    |stream, identity| self.publications.is_published_by(stream, identity),
-                );
-                let _ = timeout(KEY_FRAME_CALL, served).await;
-            }
-        };
-        let queries = async {
-            let mut queries = self.node.queries();
-            while let Some(query) = queries.recv().await {
-                query.responder.reply(match query.request {
-                    Request::Jobs(jobs) => {
-                        let published = |witness: &_| self.published(witness);
-                        Reply::Jobs(self.jobs.assign(jobs, &self.tasks, published))
-                    }
-                    request => self.rooms.answer(request),
-                });
-            }
-        };
-        let all = async {
-            tokio::join!(
-                key_frames,
-                self.publications.demands.run(&self.node),
-                queries
-            )
-        };
-        self.stop.run_until_cancelled(all).await;
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let key_frames = async {
+                let mut calls = self.node.serve(Verb::KeyFrame);
+                while let Some(call) = calls.recv().await {
+                    let served = key_frame::serve(
+                        call,
+                        |stream| self.publications.request_key_frame(stream),
+                        |stream, identity| self.publications.is_published_by(stream, identity),
+                    );
+                    let _ = timeout(KEY_FRAME_CALL, served).await;
+                }
+            };
+            let queries = async {
+                let mut queries = self.node.queries();
+                while let Some(query) = queries.recv().await {
+                    query.responder.reply(match query.request {
+                        Request::Jobs(jobs) => {
+                            let published = |witness: &_| self.published(witness);
+                            Reply::Jobs(self.jobs.assign(jobs, &self.tasks, published))
+                        }
+                        request => self.rooms.answer(request),
+                    });
+                }
+            };
+            let all = async {
+                tokio::join!(
+                    key_frames,
+                    self.publications.demands.run(&self.node),
+                    queries
+                )
+            };
+            self.stop.run_until_cancelled(all).await;
+        })
     }
 
     /// How far the wanted generations have come that were published here.

@@ -8,9 +8,9 @@ use longspan_proto::{
         self, Directory, Keyring, KnownStreamKey, Loads, RoomState, Snapshot, SnapshotEntry,
         StreamKeyReply, UserKey, query::Request as Query, to_node::Message, user_key::Material,
     },
-    features,
     stream_key::StreamKey,
     text::hex,
+    version,
     wire::Role,
 };
 use longspan_relay::node::{Handle, Node};
@@ -108,7 +108,7 @@ async fn country() -> ([Backbone; 2], DropGuard) {
         region: "here".into(),
         quic_addresses: vec![node.address().to_string()],
         attached: Vec::from_iter((role == control::Role::Edge).then(|| "relay".into())),
-        features: features::announced(),
+        version: version::RELEASE.into(),
         ..control::Node::default()
     };
     let mut nodes = vec![info(&relay, control::Role::Relay)];
@@ -119,6 +119,7 @@ async fn country() -> ([Backbone; 2], DropGuard) {
     );
     let directory = Message::Directory(Directory {
         nodes,
+        backbone_version: version::CURRENT.to_wire(),
         ..Directory::default()
     });
     eventually("the relay's session", async || relay.has_controller()).await;

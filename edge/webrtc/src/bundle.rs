@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use longspan_access::auth::{Access, Denied};
 use longspan_media::VideoSource;
@@ -67,83 +68,89 @@ enum Admitted {
 
 impl Server {
     /// Opens a session. It fails with the first refusal unless at least one stream is added. Also returns the user.
-    pub async fn open_bundle(
-        &self,
-        client: Client<'_>,
+    pub fn open_bundle<'a>(
+        &'a self,
+        client: Client<'a>,
         offer: String,
-        wanted: &[Wanted],
-    ) -> Result<(Opened, Access, Refusals), OpenError> {
-        check(wanted)?;
-        let mut admitted = join_all(wanted.iter().map(|wanted| self.admit(client, wanted))).await;
-        let user = admitted
-            .iter()
-            .flatten()
-            .next()
-            .map(|(user, _)| user.clone());
-        let Some(user) = user else {
-            let first = admitted.drain(..).find_map(Result::err);
-            return Err(first.unwrap_or(OpenError::Streams(
-                "a new session needs a stream".to_owned(),
-            )));
-        };
-        let (opened, connection, _) = self.open(&user.room.tenant, offer, Direction::Both).await?;
-        let bundle = self.bundle(&opened.name);
-        let bundle = bundle.ok_or(OpenError::Streams("the session has ended".to_owned()))?;
-        let mut bundle = bundle.lock().await;
-        bundle.room = Some(user.room.clone());
-        let mut refusals = self.add(&mut bundle, wanted.iter().zip(admitted)).await;
-        if refusals.len() == wanted.len() {
-            connection.close().await;
-            return Err(refusals.swap_remove(0).1);
-        }
-        Ok((opened, user, refusals))
+        wanted: &'a [Wanted],
+    ) -> BoxFuture<'a, Result<(Opened, Access, Refusals), OpenError>> {
+        Box::pin(async move {
+            check(wanted)?;
+            let mut admitted =
+                join_all(wanted.iter().map(|wanted| self.admit(client, wanted))).await;
+            let user = admitted
+                .iter()
+                .flatten()
+                .next()
+                .map(|(user, _)| user.clone());
+            let Some(user) = user else {
+                let first = admitted.drain(..).find_map(Result::err);
+                return Err(first.unwrap_or(OpenError::Streams(
+                    "a new session needs a stream".to_owned(),
+                )));
+            };
+            let (opened, connection, _) =
+                self.open(&user.room.tenant, offer, Direction::Both).await?;
+            let bundle = self.bundle(&opened.name);
+            let bundle = bundle.ok_or(OpenError::Streams("the session has ended".to_owned()))?;
+            let mut bundle = bundle.lock().await;
+            bundle.room = Some(user.room.clone());
+            let mut refusals = self.add(&mut bundle, wanted.iter().zip(admitted)).await;
+            if refusals.len() == wanted.len() {
+                connection.close().await;
+                return Err(refusals.swap_remove(0).1);
+            }
+            Ok((opened, user, refusals))
+        })
     }
 
     /// Takes a new offer, if there is one, and makes `wanted` the session's streams. Returns the answer to the offer.
-    pub async fn change_bundle(
-        &self,
-        name: &str,
-        client: Client<'_>,
+    pub fn change_bundle<'a>(
+        &'a self,
+        name: &'a str,
+        client: Client<'a>,
         offer: Option<String>,
-        wanted: &[Wanted],
-    ) -> Result<(Option<String>, Refusals), ChangeError> {
-        check(wanted).map_err(|error| ChangeError::Streams(error.to_string()))?;
-        let bundle = self.bundle(name).ok_or(ChangeError::Unknown)?;
-        let mut bundle = bundle.lock().await;
-        if bundle.room.as_ref().map(|name| &name.room) != Some(client.room) {
-            return Err(ChangeError::Unknown);
-        }
-        if !bundle.admits_change(Instant::now()) {
-            return Err(ChangeError::TooOften(MAX_CHANGES));
-        }
-        let mut sdp = None;
-        if let Some(offer) = offer {
-            let (answer, _) = self.negotiate(name, |_| offer).await?;
-            (sdp, bundle.lines) = (Some(answer.sdp), answer.lines);
-        }
-        for id in Vec::from_iter(bundle.streams.keys().copied()) {
-            match wanted
-                .iter()
-                .find(|wanted| wanted.id == id)
-                .map(|wanted| wanted.role)
-            {
-                Some(Role::Watch(view)) => bundle.connection.set_view(id, view).await,
-                Some(Role::Publish(_)) => {}
-                None => {
-                    bundle.connection.detach(id).await;
-                    bundle.streams.remove(&id);
+        wanted: &'a [Wanted],
+    ) -> BoxFuture<'a, Result<(Option<String>, Refusals), ChangeError>> {
+        Box::pin(async move {
+            check(wanted).map_err(|error| ChangeError::Streams(error.to_string()))?;
+            let bundle = self.bundle(name).ok_or(ChangeError::Unknown)?;
+            let mut bundle = bundle.lock().await;
+            if bundle.room.as_ref().map(|name| &name.room) != Some(client.room) {
+                return Err(ChangeError::Unknown);
+            }
+            if !bundle.admits_change(Instant::now()) {
+                return Err(ChangeError::TooOften(MAX_CHANGES));
+            }
+            let mut sdp = None;
+            if let Some(offer) = offer {
+                let (answer, _) = self.negotiate(name, |_| offer).await?;
+                (sdp, bundle.lines) = (Some(answer.sdp), answer.lines);
+            }
+            for id in Vec::from_iter(bundle.streams.keys().copied()) {
+                match wanted
+                    .iter()
+                    .find(|wanted| wanted.id == id)
+                    .map(|wanted| wanted.role)
+                {
+                    Some(Role::Watch(view)) => bundle.connection.set_view(id, view).await,
+                    Some(Role::Publish(_)) => {}
+                    None => {
+                        bundle.connection.detach(id).await;
+                        bundle.streams.remove(&id);
+                    }
                 }
             }
-        }
-        let new = wanted
-            .iter()
-            .filter(|wanted| !bundle.streams.contains_key(&wanted.id));
-        let new = Vec::from_iter(new);
-        let admitted = join_all(new.iter().map(|wanted| self.admit(client, wanted))).await;
-        Ok((
-            sdp,
-            self.add(&mut bundle, new.into_iter().zip(admitted)).await,
-        ))
+            let new = wanted
+                .iter()
+                .filter(|wanted| !bundle.streams.contains_key(&wanted.id));
+            let new = Vec::from_iter(new);
+            let admitted = join_all(new.iter().map(|wanted| self.admit(client, wanted))).await;
+            Ok((
+                sdp,
+                self.add(&mut bundle, new.into_iter().zip(admitted)).await,
+            ))
+        })
     }
 
     async fn admit(

@@ -70,9 +70,7 @@ pub enum OfferError {
     )]
     Codecs(&'static str),
     /// Its video is in other codecs.
-    #[error(
-        "the offer's video is not H.264; this edge {0} only that over WebRTC, and VP8 once all edges support it"
-    )]
+    #[error("the offer's video is not H.264 or VP8; this edge {0} only those over WebRTC")]
     VideoCodec(&'static str),
     /// It lacks the codec of the stream's video.
     #[error("the stream's video is {0}, which the offer lacks")]
@@ -174,7 +172,6 @@ pub(super) struct Answer {
 pub(super) fn accept(
     offer: &str,
     direction: Direction,
-    allows_vp8: bool,
     credentials: IceCreds,
     candidates: &[Candidate],
     now: Instant,
@@ -183,7 +180,7 @@ pub(super) fn accept(
     // Requested audio is resent in RED, and str0m shows requests only among raw packets.
     let resends_audio =
         direction == Direction::Both || (direction == Direction::Out && has_audio_repair(offer));
-    let config = config(direction, credentials, resends_audio).enable_vp8(allows_vp8);
+    let config = config(direction, credentials, resends_audio);
     let mut rtc = build(config, candidates, now);
     let answer = answer(&mut rtc, parsed)?;
     let has_video = offer.lines().any(|line| line.starts_with("m=video"));
@@ -197,9 +194,8 @@ pub(super) fn accept(
 
 /// The connection of a [`Peer`](crate::Peer), before any offer.
 pub(super) fn unnegotiated(credentials: IceCreds, candidates: &[Candidate], now: Instant) -> Rtc {
-    let config = config(Direction::Peer, credentials, true)
-        .enable_vp8(true)
-        .set_sctp_max_buffered_amount(SEND_BUFFER);
+    let config =
+        config(Direction::Peer, credentials, true).set_sctp_max_buffered_amount(SEND_BUFFER);
     build(config, candidates, now)
 }
 
@@ -371,6 +367,7 @@ fn config(direction: Direction, credentials: IceCreds, resends_audio: bool) -> R
         .set_local_ice_credentials(credentials)
         .clear_codecs()
         .enable_h264(true)
+        .enable_vp8(true)
         .enable_opus(true, true)
         .enable_raw_packets(resends_audio)
         .set_sctp_max_buffered_amount(MAX_CHANNEL_BUFFER)
@@ -453,7 +450,6 @@ mod tests {
         accept(
             offer,
             Direction::Out,
-            true,
             credentials,
             &[candidate],
             Instant::now(),

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use longspan_rooms::Permit;
 use longspan_streams::{publish::End, subscribe::Selection};
 use parking_lot::Mutex;
@@ -149,55 +150,61 @@ impl Peer {
     }
 
     /// Sends a stream to the client until that ends, or the future is dropped.
-    pub async fn watch(
-        &self,
+    pub fn watch<'a>(
+        &'a self,
         permit: Permit,
-        sections: &Sections,
+        sections: &'a Sections,
         mut view: watch::Receiver<View>,
-    ) -> Result<(), OpenError> {
-        let (server, stream, first) = (&self.server, self.new_stream(), *view.borrow_and_update());
-        let (lines, mut admitted) = (self.lines(sections)?, server.admit_viewer(permit)?);
-        admitted.decrypts = sections.is_encrypted;
-        let mut playing = server
-            .start_playing(admitted, &self.connection, stream.1, lines, first)
-            .await?;
-        loop {
-            tokio::select! {
-                _ = &mut playing => return Ok(()),
-                Ok(()) = view.changed() => {}
+    ) -> BoxFuture<'a, Result<(), OpenError>> {
+        Box::pin(async move {
+            let (server, stream, first) =
+                (&self.server, self.new_stream(), *view.borrow_and_update());
+            let (lines, mut admitted) = (self.lines(sections)?, server.admit_viewer(permit)?);
+            admitted.decrypts = sections.is_encrypted;
+            let mut playing = server
+                .start_playing(admitted, &self.connection, stream.1, lines, first)
+                .await?;
+            loop {
+                tokio::select! {
+                    _ = &mut playing => return Ok(()),
+                    Ok(()) = view.changed() => {}
+                }
+                let current = *view.borrow_and_update();
+                self.connection.set_view(stream.1, current).await;
             }
-            let current = *view.borrow_and_update();
-            self.connection.set_view(stream.1, current).await;
-        }
+        })
     }
 
     /// Publishes a stream of the client until the session ends, or the future is dropped.
-    pub async fn publish(
+    pub fn publish(
         &self,
         permit: Permit,
         mut publishing: watch::Receiver<Publishing>,
-    ) -> Result<(), PublishError> {
-        let (stream, first) = (self.new_stream(), publishing.borrow_and_update().clone());
-        let (id, lines) = (stream.1, self.lines(&first.sections)?);
-        let mut task = (self
-            .server
-            .start_publishing(permit, &first, &self.connection, id, lines))
-        .await?;
-        loop {
-            tokio::select! {
-                end = &mut task => return end.ok().flatten().map_or(Ok(()), |end| Err(end.into())),
-                Ok(()) = publishing.changed() => {}
+    ) -> BoxFuture<'_, Result<(), PublishError>> {
+        Box::pin(async move {
+            let (stream, first) = (self.new_stream(), publishing.borrow_and_update().clone());
+            let (id, lines) = (stream.1, self.lines(&first.sections)?);
+            let mut task =
+                (self
+                    .server
+                    .start_publishing(permit, &first, &self.connection, id, lines))
+                .await?;
+            loop {
+                tokio::select! {
+                    end = &mut task => return end.ok().flatten().map_or(Ok(()), |end| Err(end.into())),
+                    Ok(()) = publishing.changed() => {}
+                }
+                let current = publishing.borrow_and_update().clone();
+                let lines = self.lines(&current.sections)?;
+                let set = self.connection.run(move |session, _, _| {
+                    session
+                        .receiver(id)
+                        .into_iter()
+                        .for_each(|it| it.set(lines, &current));
+                });
+                set.await;
             }
-            let current = publishing.borrow_and_update().clone();
-            let lines = self.lines(&current.sections)?;
-            let set = self.connection.run(move |session, _, _| {
-                session
-                    .receiver(id)
-                    .into_iter()
-                    .for_each(|it| it.set(lines, &current));
-            });
-            set.await;
-        }
+        })
     }
 
     fn new_stream(&self) -> Attached<'_> {

@@ -11,8 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::future::BoxFuture;
 use longspan_access::auth::Denied;
-use longspan_proto::{features::TRANSCODING, wire::Role};
 use longspan_rooms::{TooMany, metrics, pools::Pool};
 use longspan_streams::{Streams, publish::Refused, subscribe::WatchError};
 use longspan_task::essential;
@@ -202,17 +202,19 @@ impl Server {
     }
 
     /// Serves all sessions until the edge stops.
-    pub async fn run(self: Arc<Self>) {
-        // WebRTC has no redirect: clients move when their session is closed.
-        let hand_over = async {
-            self.streams.rooms.admission.wait_for_handover().await;
-            sleep(LEAVE).await;
-            for worker in &self.workers {
-                let _ = worker.send(Command::CloseAll).await;
-            }
-        };
-        let all = async { tokio::join!(self.receive(), hand_over) };
-        self.streams.stop.run_until_cancelled(all).await;
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // WebRTC has no redirect: clients move when their session is closed.
+            let hand_over = async {
+                self.streams.rooms.admission.wait_for_handover().await;
+                sleep(LEAVE).await;
+                for worker in &self.workers {
+                    let _ = worker.send(Command::CloseAll).await;
+                }
+            };
+            let all = async { tokio::join!(self.receive(), hand_over) };
+            self.streams.stop.run_until_cancelled(all).await;
+        })
     }
 
     /// Hands datagrams to the workers. Never returns.
@@ -239,34 +241,36 @@ impl Server {
     }
 
     /// Serves a client that has connected over TCP, until it leaves or the edge stops.
-    pub async fn serve_tcp(&self, tcp: TcpStream) {
-        let to = tcp.local_addr().ok().map(|local| local.ip().to_canonical());
-        let mut session = None;
-        let receive = |from, bytes: Vec<u8>, sender: &TcpSender| {
-            if let Some(name) = named_by(&bytes) {
-                session = self.routes.find_by_name(&name);
+    pub fn serve_tcp(&self, tcp: TcpStream) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let to = tcp.local_addr().ok().map(|local| local.ip().to_canonical());
+            let mut session = None;
+            let receive = |from, bytes: Vec<u8>, sender: &TcpSender| {
+                if let Some(name) = named_by(&bytes) {
+                    session = self.routes.find_by_name(&name);
+                }
+                let Some(id) = session else {
+                    metrics::rejected("webrtc_unknown_sender");
+                    return false;
+                };
+                let datagram = Datagram {
+                    from: canonical(from),
+                    to,
+                    bytes,
+                    tcp: Some(sender.clone()),
+                };
+                let _ = self.worker(id).try_send(Command::Datagram(id, datagram));
+                true
+            };
+            let served = self
+                .streams
+                .stop
+                .run_until_cancelled(tcp::serve(tcp, receive))
+                .await;
+            if let Some(Err(error)) = served {
+                tracing::debug!(%error, "WebRTC connection over TCP failed");
             }
-            let Some(id) = session else {
-                metrics::rejected("webrtc_unknown_sender");
-                return false;
-            };
-            let datagram = Datagram {
-                from: canonical(from),
-                to,
-                bytes,
-                tcp: Some(sender.clone()),
-            };
-            let _ = self.worker(id).try_send(Command::Datagram(id, datagram));
-            true
-        };
-        let served = self
-            .streams
-            .stop
-            .run_until_cancelled(tcp::serve(tcp, receive))
-            .await;
-        if let Some(Err(error)) = served {
-            tracing::debug!(%error, "WebRTC connection over TCP failed");
-        }
+        })
     }
 
     /// Accepts an offer. The session has no stream yet.
@@ -281,15 +285,7 @@ impl Server {
         let now = Instant::now();
         let credentials = credentials();
         let stun_name = credentials.ufrag.clone();
-        let allows_vp8 = direction == Direction::Out || self.all_edges_know_vp8();
-        let (rtc, answer) = accept(
-            &offer,
-            direction,
-            allows_vp8,
-            credentials,
-            &self.candidates,
-            now,
-        )?;
+        let (rtc, answer) = accept(&offer, direction, credentials, &self.candidates, now)?;
         let name = Alphanumeric.sample_string(&mut rand::rng(), NAME);
         let (id, connection) = self.new_connection(direction);
         let bundle = || Arc::new(Bundle::new(connection.clone(), answer.lines.clone()).into());
@@ -386,13 +382,6 @@ impl Server {
             known.version.clone_from(&version);
         }
         Ok((answer, version))
-    }
-
-    /// An older edge would reject the whole catalog of such a stream, and so its audio too.
-    fn all_edges_know_vp8(&self) -> bool {
-        let directory = self.streams.node.directory().borrow().clone();
-        let mut nodes = directory.nodes.values();
-        nodes.all(|node| node.role == Role::Relay || TRANSCODING.is_in(node.features))
     }
 
     pub(crate) fn worker(&self, id: SessionId) -> &mpsc::Sender<Command> {

@@ -157,15 +157,8 @@ impl Class {
         change.add_channel("longspan".to_owned());
         let (offer, pending) = change.apply().unwrap();
         let (offer, candidates) = (offer.to_sdp_string(), vec![host(EDGE)]);
-        let (rtc, answer) = accept(
-            &offer,
-            Direction::Both,
-            true,
-            IceCreds::new(),
-            &candidates,
-            now,
-        )
-        .unwrap();
+        let (rtc, answer) =
+            accept(&offer, Direction::Both, IceCreds::new(), &candidates, now).unwrap();
         let parsed = SdpAnswer::from_sdp_string(&answer.sdp).unwrap();
         client.sdp_api().accept_answer(pending, parsed).unwrap();
         let mut session = Session::new(rtc, candidates, now);

@@ -1,5 +1,6 @@
 //! Sends a stream to a WebRTC client.
 
+use futures_util::future::BoxFuture;
 use longspan_media::AudioCodec;
 use longspan_rooms::{
     Permit, Protocol,
@@ -54,26 +55,28 @@ fn for_lines(stream: Selection, lines: Lines, decrypts: bool, only_loudest: bool
 
 impl Server {
     /// Accepts a viewer's offer. The stream need not be published yet.
-    pub async fn play(&self, permit: Permit, offer: String) -> Result<Opened, OpenError> {
-        let tenant = permit.access.room.tenant.clone();
-        // It has asked for this stream, and may not get the louder ones.
-        let admitted = Admitted {
-            only_loudest: false,
-            ..self.admit_viewer(permit)?
-        };
-        let (opened, connection, lines) = self.open(&tenant, offer, Direction::Out).await?;
-        let started = self.start_playing(
-            admitted,
-            &connection,
-            0,
-            Lines::first(&lines),
-            View::default(),
-        );
-        if let Err(error) = started.await {
-            connection.close().await;
-            return Err(error);
-        }
-        Ok(opened)
+    pub fn play(&self, permit: Permit, offer: String) -> BoxFuture<'_, Result<Opened, OpenError>> {
+        Box::pin(async move {
+            let tenant = permit.access.room.tenant.clone();
+            // It has asked for this stream, and may not get the louder ones.
+            let admitted = Admitted {
+                only_loudest: false,
+                ..self.admit_viewer(permit)?
+            };
+            let (opened, connection, lines) = self.open(&tenant, offer, Direction::Out).await?;
+            let started = self.start_playing(
+                admitted,
+                &connection,
+                0,
+                Lines::first(&lines),
+                View::default(),
+            );
+            if let Err(error) = started.await {
+                connection.close().await;
+                return Err(error);
+            }
+            Ok(opened)
+        })
     }
 
     pub(crate) fn admit_viewer(&self, permit: Permit) -> Result<Admitted, OpenError> {

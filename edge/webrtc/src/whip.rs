@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use longspan_media::{
     AudioCodec, Codec, Content, Kind, Packet, VideoCodec, VideoSource, h264::AccessUnit, vp8,
 };
@@ -36,28 +37,30 @@ const OBS: &str = "OBS-Studio/";
 
 impl Server {
     /// Accepts a publisher's offer. If the stream is live, the session takes it over with its first frame.
-    pub async fn publish(
-        &self,
+    pub fn publish<'a>(
+        &'a self,
         permit: Permit,
         offer: String,
         source: VideoSource,
-        user_agent: &str,
-    ) -> Result<Opened, OpenError> {
-        // An invalid offer must not claim the stream, so it is checked before the claim.
-        let (opened, connection, lines) = self
-            .open(&permit.access.room.tenant, offer, Direction::In)
-            .await?;
-        let publishing = Publishing {
-            reconnects: user_agent.contains(OBS),
-            ..Publishing::of(source)
-        };
-        let started =
-            self.start_publishing(permit, &publishing, &connection, 0, Lines::first(&lines));
-        if let Err(error) = started.await {
-            connection.close().await;
-            return Err(error);
-        }
-        Ok(opened)
+        user_agent: &'a str,
+    ) -> BoxFuture<'a, Result<Opened, OpenError>> {
+        Box::pin(async move {
+            // An invalid offer must not claim the stream, so it is checked before the claim.
+            let (opened, connection, lines) = self
+                .open(&permit.access.room.tenant, offer, Direction::In)
+                .await?;
+            let publishing = Publishing {
+                reconnects: user_agent.contains(OBS),
+                ..Publishing::of(source)
+            };
+            let started =
+                self.start_publishing(permit, &publishing, &connection, 0, Lines::first(&lines));
+            if let Err(error) = started.await {
+                connection.close().await;
+                return Err(error);
+            }
+            Ok(opened)
+        })
     }
 
     /// Publishes what a session receives in `lines`. The task returns why the edge has ended it.

@@ -7,6 +7,7 @@ mod twirp;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use livekit_protocol::{
     CreateRoomRequest, DeleteRoomRequest, DeleteRoomResponse, ListParticipantsRequest,
     ListParticipantsResponse, ListRoomsRequest, ListRoomsResponse, RemoveParticipantResponse, Room,
@@ -15,7 +16,6 @@ use livekit_protocol::{
 use longspan_access::auth::{Denied, MAX_TOKEN};
 use longspan_proto::{
     control::{RoomServiceReply, RoomServiceRequest},
-    features::LIVEKIT_APPS,
     livekit::room_sid,
     room_title::title_of,
 };
@@ -63,134 +63,130 @@ fn rooms(reply: RoomServiceReply) -> impl Iterator<Item = Room> {
 
 impl Service {
     /// Serves a call, and returns its encoded response.
-    pub async fn call(&self, call: Call<'_>) -> Result<Vec<u8>, TwirpError> {
-        if call.service != "livekit.RoomService" {
-            return self.pass_on(call).await;
-        }
-        match call.method {
-            "CreateRoom" => {
-                let request: CreateRoomRequest = call.request()?;
-                if request.egress.is_some() {
-                    return Err(unsupported("automatic Egress; use a recording policy"));
-                } else if !request.agents.is_empty() {
-                    self.check_apps()?;
+    pub fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<u8>, TwirpError>> {
+        Box::pin(async move {
+            if call.service != "livekit.RoomService" {
+                return self.pass_on(call).await;
+            }
+            match call.method {
+                "CreateRoom" => {
+                    let request: CreateRoomRequest = call.request()?;
+                    if request.egress.is_some() {
+                        return Err(unsupported("automatic Egress; use a recording policy"));
+                    }
+                    let settings = RoomServiceRequest {
+                        body: request.encode_to_vec().into(),
+                        metadata: Some(request.metadata).filter(|it| !it.is_empty()),
+                        max_participants: Some(request.max_participants).filter(|it| *it > 0),
+                        ..about(&request.name)
+                    };
+                    self.set_room(call, settings).await
                 }
-                let settings = RoomServiceRequest {
-                    body: request.encode_to_vec().into(),
-                    metadata: Some(request.metadata).filter(|it| !it.is_empty()),
-                    max_participants: Some(request.max_participants).filter(|it| *it > 0),
-                    ..about(&request.name)
-                };
-                self.set_room(call, settings).await
-            }
-            "UpdateRoomMetadata" => {
-                let UpdateRoomMetadataRequest { room, metadata } = call.request()?;
-                self.set_room(
-                    call,
-                    RoomServiceRequest {
-                        metadata: Some(metadata),
-                        ..about(&room)
-                    },
-                )
-                .await
-            }
-            "ListRooms" => {
-                let ListRoomsRequest { names } = call.request()?;
-                let reply = self.ask_controller(
-                    call,
-                    RoomServiceRequest {
-                        rooms: names,
-                        ..Default::default()
-                    },
-                );
-                call.response(&ListRoomsResponse {
-                    rooms: rooms(reply.await?).collect(),
-                })
-            }
-            "DeleteRoom" => {
-                let DeleteRoomRequest { room } = call.request()?;
-                if let Authorized::Here(room, actor) =
-                    self.authorize_call(call, about(&room)).await?
-                {
-                    let end = vec![Moderation::End(Duration::ZERO)];
-                    let ended =
-                        (self.streams.rooms).moderate(&room, &actor, end, "LiveKit's DeleteRoom");
-                    ended
-                        .await
-                        .map_err(|why| TwirpError::new("unavailable", why))?;
+                "UpdateRoomMetadata" => {
+                    let UpdateRoomMetadataRequest { room, metadata } = call.request()?;
+                    self.set_room(
+                        call,
+                        RoomServiceRequest {
+                            metadata: Some(metadata),
+                            ..about(&room)
+                        },
+                    )
+                    .await
                 }
-                call.response(&DeleteRoomResponse {})
-            }
-            "ListParticipants" => {
-                let ListParticipantsRequest { room } = call.request()?;
-                let participants = self.enter(call, &room, "").await?.list().await?;
-                call.response(&ListParticipantsResponse { participants })
-            }
-            "GetParticipant" => {
-                let RoomParticipantIdentity { room, identity, .. } = call.request()?;
-                call.response(
-                    &self
-                        .enter(call, &room, &identity)
+                "ListRooms" => {
+                    let ListRoomsRequest { names } = call.request()?;
+                    let reply = self.ask_controller(
+                        call,
+                        RoomServiceRequest {
+                            rooms: names,
+                            ..Default::default()
+                        },
+                    );
+                    call.response(&ListRoomsResponse {
+                        rooms: rooms(reply.await?).collect(),
+                    })
+                }
+                "DeleteRoom" => {
+                    let DeleteRoomRequest { room } = call.request()?;
+                    if let Authorized::Here(room, actor) =
+                        self.authorize_call(call, about(&room)).await?
+                    {
+                        let end = vec![Moderation::End(Duration::ZERO)];
+                        let ended = (self.streams.rooms).moderate(
+                            &room,
+                            &actor,
+                            end,
+                            "LiveKit's DeleteRoom",
+                        );
+                        ended
+                            .await
+                            .map_err(|why| TwirpError::new("unavailable", why))?;
+                    }
+                    call.response(&DeleteRoomResponse {})
+                }
+                "ListParticipants" => {
+                    let ListParticipantsRequest { room } = call.request()?;
+                    let participants = self.enter(call, &room, "").await?.list().await?;
+                    call.response(&ListParticipantsResponse { participants })
+                }
+                "GetParticipant" => {
+                    let RoomParticipantIdentity { room, identity, .. } = call.request()?;
+                    call.response(
+                        &self
+                            .enter(call, &room, &identity)
+                            .await?
+                            .get(&identity)
+                            .await?
+                            .info,
+                    )
+                }
+                "RemoveParticipant" => {
+                    let RoomParticipantIdentity { room, identity, .. } = call.request()?;
+                    self.enter(call, &room, &identity)
                         .await?
-                        .get(&identity)
+                        .remove(&identity)
+                        .await?;
+                    call.response(&RemoveParticipantResponse {})
+                }
+                "UpdateParticipant" => {
+                    let request: livekit_protocol::UpdateParticipantRequest = call.request()?;
+                    call.response(
+                        &self
+                            .enter(call, &request.room, &request.identity)
+                            .await?
+                            .update(request)
+                            .await?,
+                    )
+                }
+                "MutePublishedTrack" => {
+                    let request: livekit_protocol::MuteRoomTrackRequest = call.request()?;
+                    call.response(
+                        &self
+                            .enter(call, &request.room, &request.identity)
+                            .await?
+                            .mute(request)
+                            .await?,
+                    )
+                }
+                "UpdateSubscriptions" => {
+                    let request: livekit_protocol::UpdateSubscriptionsRequest = call.request()?;
+                    self.enter(call, &request.room, &request.identity)
                         .await?
-                        .info,
-                )
-            }
-            "RemoveParticipant" => {
-                let RoomParticipantIdentity { room, identity, .. } = call.request()?;
-                self.enter(call, &room, &identity)
-                    .await?
-                    .remove(&identity)
-                    .await?;
-                call.response(&RemoveParticipantResponse {})
-            }
-            "UpdateParticipant" => {
-                let request: livekit_protocol::UpdateParticipantRequest = call.request()?;
-                call.response(
-                    &self
-                        .enter(call, &request.room, &request.identity)
+                        .subscribe(request)
+                        .await?;
+                    call.response(&livekit_protocol::UpdateSubscriptionsResponse {})
+                }
+                "SendData" => {
+                    let request: livekit_protocol::SendDataRequest = call.request()?;
+                    self.enter(call, &request.room, "")
                         .await?
-                        .update(request)
-                        .await?,
-                )
+                        .send(request)
+                        .await?;
+                    call.response(&SendDataResponse {})
+                }
+                other => Err(unsupported(&format!("the method {other}"))),
             }
-            "MutePublishedTrack" => {
-                let request: livekit_protocol::MuteRoomTrackRequest = call.request()?;
-                call.response(
-                    &self
-                        .enter(call, &request.room, &request.identity)
-                        .await?
-                        .mute(request)
-                        .await?,
-                )
-            }
-            "UpdateSubscriptions" => {
-                self.check_apps()?;
-                let request: livekit_protocol::UpdateSubscriptionsRequest = call.request()?;
-                self.enter(call, &request.room, &request.identity)
-                    .await?
-                    .subscribe(request)
-                    .await?;
-                call.response(&livekit_protocol::UpdateSubscriptionsResponse {})
-            }
-            "SendData" => {
-                let request: livekit_protocol::SendDataRequest = call.request()?;
-                self.enter(call, &request.room, "")
-                    .await?
-                    .send(request)
-                    .await?;
-                call.response(&SendDataResponse {})
-            }
-            other => Err(unsupported(&format!("the method {other}"))),
-        }
-    }
-
-    fn check_apps(&self) -> Result<(), TwirpError> {
-        let why = "this call is off until all nodes are upgraded; see longspan status";
-        self.has(LIVEKIT_APPS)
-            .then_some(())
-            .ok_or_else(|| TwirpError::new("unavailable", why))
+        })
     }
 
     async fn set_room(
@@ -240,8 +236,6 @@ impl Service {
         call: Call<'_>,
         request: RoomServiceRequest,
     ) -> Result<RoomServiceReply, TwirpError> {
-        self.check_features()
-            .map_err(|why| TwirpError::new("unavailable", why))?;
         let token = call
             .token
             .filter(|token| token.len() <= MAX_TOKEN)

@@ -307,7 +307,7 @@ impl Visit<'_> {
         if !self.has_controller {
             return act.await;
         }
-        let escaped = String::from_iter(identity.bytes().map(|byte| format!("%{byte:02x}")));
+        let escaped = longspan_proto::text::escape(identity);
         let request = HttpRequest {
             method: "POST".to_owned(),
             uri: format!(

@@ -62,19 +62,13 @@ impl Service {
         Request: Message + Default + DeserializeOwned,
         Response: Message + Default + Serialize,
     {
-        self.check_apps()?;
         let request: Request = call.request()?;
         let request = RoomServiceRequest {
             body: request.encode_to_vec().into(),
             ..about(room(&request))
         };
         let body = self.ask_controller(call, request).await?.body;
-        let body = body.ok_or_else(|| {
-            TwirpError::new(
-                "unavailable",
-                "the leading controller runs an older release",
-            )
-        })?;
+        let body = body.unwrap_or_default();
         call.response(&Response::decode(body).map_err(|why| TwirpError::new("internal", why))?)
     }
 }

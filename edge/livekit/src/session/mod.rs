@@ -102,8 +102,7 @@ pub(crate) struct Session {
     subscriptions: Subscriptions,
     sender: data::Sender,
     bridge: Bridge,
-    /// With the feature `livekit_apps`.
-    track_events: Option<TrackEvents>,
+    track_events: TrackEvents,
     /// Of `subscriber`, and of `publisher` if that is another.
     losses: [f32; 2],
     /// The audio sections in which it speaks.
@@ -192,9 +191,7 @@ impl Session {
             end = End::LEFT;
         }
         let (End::Gone(reason, slug) | End::Leave(reason, _, slug)) = end;
-        if self.track_events.is_some() {
-            self.seat.set_reason(reason);
-        }
+        self.seat.set_reason(reason);
         self.permit.set_end(slug);
         let (End::Leave(_, next, _), Some(socket)) = (end, self.socket.take()) else {
             return;

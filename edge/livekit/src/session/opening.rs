@@ -72,7 +72,6 @@ impl Session {
             ticket,
             profile,
             sid,
-            has_apps,
             received,
             ..
         } = application;
@@ -144,7 +143,7 @@ impl Session {
         Ok(Session {
             seat,
             bridge: Bridge::new(service.messages.clone(), room.clone(), access.clone()),
-            track_events: has_apps.then(|| TrackEvents::new(streams.rooms.clone(), room.clone())),
+            track_events: TrackEvents::new(streams.rooms.clone(), room.clone()),
             was_lost: false,
             service: service.clone(),
             rights,

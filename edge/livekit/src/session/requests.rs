@@ -14,7 +14,6 @@ use livekit_protocol::{
 };
 use longspan_clock::unix_ms;
 use longspan_media::Kind;
-use longspan_proto::features::LIVEKIT_APPS;
 use longspan_rooms::metrics::rejected;
 use prost::Message;
 
@@ -180,9 +179,6 @@ impl Session {
             .profile
             .may_publish(self.rights.get(), request.source(), kind)
         {
-            true if request.encryption != 0 && !self.service.has(LIVEKIT_APPS) => {
-                Err("end-to-end encryption is off until all nodes are upgraded".to_owned())
-            }
             true => self
                 .publications
                 .add(&request, new_sid("TR"), Instant::now()),

@@ -85,9 +85,7 @@ impl Session {
         if record.info != self.own {
             let participants = vec![self.announced.versioned(record.info.clone())];
             self.own = record.info;
-            self.track_events
-                .iter_mut()
-                .for_each(|events| events.set(&self.own));
+            self.track_events.set(&self.own);
             self.send(Response::Update(ParticipantUpdate { participants }));
             let (own, before) = (&self.own, self.speaking.len());
             self.speaking.retain(|mid| is_voice(own, mid));

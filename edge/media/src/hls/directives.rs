@@ -29,12 +29,12 @@ impl Directives {
     /// Reads the query of a playlist's URL. Other parameters are ignored, and so are unknown values of `_HLS_skip`.
     pub fn parse(query: &str) -> Result<Directives, DirectiveError> {
         let value = |name: &str| {
-            let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-            pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+            let mut pairs = form_urlencoded::parse(query.as_bytes());
+            pairs.find(|(key, _)| key == name).map(|(_, value)| value)
         };
         let number = |name: &'static str| {
             let value = value(name);
-            let number = value.map(|value| value.parse().map_err(|_| (name, value.to_owned())));
+            let number = value.map(|value| value.parse().map_err(|_| (name, value.to_string())));
             let number: Result<Option<u64>, _> = number.transpose();
             number.map_err(|(name, value)| DirectiveError::Number { name, value })
         };
@@ -45,7 +45,7 @@ impl Directives {
         }
         Ok(Directives {
             wait_for: segment.map(|segment| (segment, part)),
-            skip: matches!(value("_HLS_skip"), Some("YES" | "v2")),
+            skip: matches!(value("_HLS_skip").as_deref(), Some("YES" | "v2")),
         })
     }
 }

@@ -268,7 +268,7 @@ impl Segmenter {
         let Some(open) = &mut self.open else {
             return;
         };
-        // The catalog comes on another track, and has no target if the publisher's edge is of an earlier release.
+        // The catalog comes on another track, so its target may not have arrived yet.
         let target = *self.target.get_or_insert(match self.published.hls_target {
             Some(_) => target::of_catalog(&self.published),
             None => target::of_first_group(open.end() - open.start),

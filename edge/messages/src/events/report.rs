@@ -4,10 +4,8 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use longspan_clock::unix_ms;
 use longspan_proto::{
-    features::EVENTS,
     ids::RoomName,
     wire::{
-        Role,
         call::Verb,
         room::{Answer, Leadership},
     },
@@ -65,12 +63,6 @@ impl RoomEvents {
 
     /// Never returns.
     async fn report_in(&self, room: &Room) {
-        while self.has_older_relays() {
-            self.queue.lock().forget(unix_ms());
-            self.answered.notify_one();
-            let _ = timeout(HEARTBEAT, self.queued.notified()).await;
-            sleep(BATCH_DELAY).await;
-        }
         let mut view = room.state();
         loop {
             let group = leader::group(&mut view).await;
@@ -79,13 +71,6 @@ impl RoomEvents {
                 () = self.report_to_group(room, group) => {}
             }
         }
-    }
-
-    /// Any relay may become a member of the room's group, by a repair or a move.
-    fn has_older_relays(&self) -> bool {
-        let directory = self.rooms.node.directory().borrow().clone();
-        let mut nodes = directory.nodes.values();
-        nodes.any(|node| node.role == Role::Relay && !EVENTS.is_in(node.features))
     }
 
     /// Calls the group's leader, and the next one whenever it is lost. Never returns.

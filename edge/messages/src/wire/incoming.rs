@@ -1,6 +1,7 @@
 //! Messages from members to the edge.
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use longspan_proto::{
     ids::SessionId,
     wire::envelope::{Class, MAX_BODY, MAX_KEY, MAX_TOPIC},
@@ -277,10 +278,6 @@ fn why(error: &ciborium::de::Error<std::io::Error>) -> String {
 }
 
 fn session(hex: &str) -> Option<SessionId> {
-    if hex.len() != 32 || !hex.bytes().all(|b| b.is_ascii_hexdigit()) {
-        return None;
-    }
-    u128::from_str_radix(hex, 16)
-        .ok()
-        .map(|bits| SessionId(bits.to_be_bytes()))
+    let bytes = HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok()?;
+    bytes.try_into().ok().map(SessionId)
 }

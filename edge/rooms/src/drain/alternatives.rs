@@ -75,7 +75,6 @@ pub(crate) mod tests {
             rtmp_url: String::new(),
             admin_url: String::new(),
             version: String::new(),
-            features: 0,
             attached: Vec::new(),
             draining: false,
             cordoned: false,

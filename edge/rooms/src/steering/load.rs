@@ -115,13 +115,13 @@ async fn follow_url(url: &str, edge: &str, admission: &Admission, error: &Mutex<
 
 /// Requests `/go/ping` as a user would: over a new connection, and with the system's CAs.
 async fn check(url: &str, edge: &str) -> Result<(), String> {
-    let request = Request::get(format!("{url}/go/ping")).body(Default::default());
+    let request = Request::get(format!("{url}/go/ping")).body(String::new());
     let request = request.map_err(|error| error.to_string())?;
     let host = longspan_http::host(request.uri());
     if host.parse().is_ok_and(|it: IpAddr| it.is_unspecified()) {
         return Err("http.public_url is not set".into());
     }
-    let client: Client = Client::new(Options::default());
+    let client = Client::new(Options::default());
     let response = client.send(request).await.map_err(|why| why.to_string())?;
     let status = response.status();
     let body = longspan_http::read(response.into_body(), MAX_RESPONSE).await;

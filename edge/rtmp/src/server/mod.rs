@@ -9,6 +9,7 @@ mod status_code;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use longspan_rooms::{drain::EVICTION_DELAY, metrics::rejected};
 use longspan_streams::{Streams, rare};
 use tokio::{
@@ -18,7 +19,7 @@ use tokio::{
 
 use self::{
     closed::Closed,
-    connection::{Connection, Request},
+    connection::{Connection, Request, Socket},
 };
 
 /// How long a client may take to close the connection after the last message. Closing it with unread bytes
@@ -26,21 +27,32 @@ use self::{
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves a client, with TLS or without, until the connection is closed. `slot` counts the connection.
-pub async fn serve(
+pub fn serve(
     streams: Arc<Streams>,
     socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     peer: SocketAddr,
     slot: longspan_rooms::pools::Slot,
-) {
-    match run(Connection::new(streams, Box::new(socket), peer, slot)).await {
-        Ok(()) => tracing::debug!(%peer, "RTMP connection ended"),
-        Err(reason) => {
-            if let Some(slug) = reason.slug() {
-                rejected(slug);
+) -> BoxFuture<'static, ()> {
+    serve_connection(streams, Box::new(socket), peer, slot)
+}
+
+fn serve_connection(
+    streams: Arc<Streams>,
+    socket: Box<dyn Socket>,
+    peer: SocketAddr,
+    slot: longspan_rooms::pools::Slot,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        match run(Connection::new(streams, socket, peer, slot)).await {
+            Ok(()) => tracing::debug!(%peer, "RTMP connection ended"),
+            Err(reason) => {
+                if let Some(slug) = reason.slug() {
+                    rejected(slug);
+                }
+                tracing::info!(%peer, %reason, "RTMP connection closed");
             }
-            tracing::info!(%peer, %reason, "RTMP connection closed");
         }
-    }
+    })
 }
 
 async fn run(mut connection: Connection) -> Result<(), Closed> {

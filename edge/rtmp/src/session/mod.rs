@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 
 pub use self::io::{Error, Event, Input, Output};
 use longspan_media::{Kind, VideoCodec};
+use url::{Position, Url};
 
 use self::{acknowledgement::Acknowledgements, play::Playing};
 use super::{
@@ -86,8 +87,11 @@ struct Connect {
 impl Connect {
     /// The client's `tcUrl` at another server.
     fn tc_url_at(&self, server: &str) -> String {
-        let (_, own) = self.tc_url.split_once("://").unwrap_or_default();
-        let path = own.split_once('/').map_or(&*self.app, |(_, path)| path);
+        let own = Url::parse(&self.tc_url).ok();
+        let path = own
+            .as_ref()
+            .and_then(|url| url[Position::BeforePath..].strip_prefix('/'));
+        let path = path.unwrap_or(&self.app);
         format!("{}/{path}", server.trim_end_matches('/'))
     }
 }

@@ -73,69 +73,71 @@ pub struct Publisher {
 impl Streams {
     /// Claims the permitted stream. Replaces a publisher of the same identity, at any edge, unless that has just
     /// replaced this encoder.
-    pub async fn publish(
+    pub fn publish(
         self: &Arc<Self>,
         permit: Permit,
         options: Options,
-    ) -> Result<Publisher, Refused> {
-        let (stream, protocol) = (permit.stream(Verb::Publish)?, permit.protocol);
-        self.rooms.admission.admit(protocol)?;
-        self.admit_unless_saturated(&permit)?;
-        let room = self.rooms.get(&permit.access.room)?;
-        let identity = permit.access.identity.clone();
-        let encoder = options
-            .reconnects
-            .then(|| self.rivals.encoder(&permit, stream));
-        let claim = async {
-            if let Some(encoder) = &encoder {
-                (self
-                    .rivals
-                    .admit(encoder, &self.node, &room, stream, &identity))
-                .await?;
+    ) -> BoxFuture<'_, Result<Publisher, Refused>> {
+        Box::pin(async move {
+            let (stream, protocol) = (permit.stream(Verb::Publish)?, permit.protocol);
+            self.rooms.admission.admit(protocol)?;
+            self.admit_unless_saturated(&permit)?;
+            let room = self.rooms.get(&permit.access.room)?;
+            let identity = permit.access.identity.clone();
+            let encoder = options
+                .reconnects
+                .then(|| self.rivals.encoder(&permit, stream));
+            let claim = async {
+                if let Some(encoder) = &encoder {
+                    (self
+                        .rivals
+                        .admit(encoder, &self.node, &room, stream, &identity))
+                    .await?;
+                }
+                Claim::new(self.clone(), &room, stream.clone(), identity).await
+            };
+            let claim = claim.await.inspect_err(|refused| {
+                tracing::info!(%refused, protocol = protocol.sessions, "publisher rejected");
+            })?;
+            tracing::info!(room = %room.name(), %stream, generation = %claim.current.generation,
+                protocol = protocol.sessions, "publishing");
+            let mut ingest = Ingest::new();
+            ingest.set_video_source(options.source);
+            if options.simulcast {
+                ingest.set_simulcast();
             }
-            Claim::new(self.clone(), &room, stream.clone(), identity).await
-        };
-        let claim = claim.await.inspect_err(|refused| {
-            tracing::info!(%refused, protocol = protocol.sessions, "publisher rejected");
-        })?;
-        tracing::info!(room = %room.name(), %stream, generation = %claim.current.generation,
-            protocol = protocol.sessions, "publishing");
-        let mut ingest = Ingest::new();
-        ingest.set_video_source(options.source);
-        if options.simulcast {
-            ingest.set_simulcast();
-        }
-        if options.is_encrypted {
-            ingest.set_encrypted();
-        }
-        if options.is_prompt {
-            ingest.set_prompt();
-        }
-        if options.queues {
-            ingest.set_queueing();
-        }
-        Ok(Publisher {
-            on_air: OnAir::new(self.rooms.clone(), room.clone(), stream.clone(), &permit),
-            claim,
-            ingest,
-            rights: permit.rights(),
-            source: options.source,
-            muted: [false; 2],
-            // Clients would fail to decrypt the silence that replaces a voice.
-            is_always_heard: options.is_encrypted
-                || options.source == VideoSource::Screen
-                || permit.access.is_admin
-                || self.limits.voices == 0,
-            blanked: BTreeSet::new(),
-            overlap: options.overlap,
-            leaving: None,
-            rivals: self.rivals.clone(),
-            encoder,
-            last_received: self.rivals.started(room.name(), stream),
-            session: self.rooms.session(&permit, room),
-            withdrawn: withdrawn(self.clone(), permit).boxed(),
-            idle_limit: self.limits.publisher_idle,
-            idle: Box::pin(sleep(self.limits.publisher_idle)),
+            if options.is_encrypted {
+                ingest.set_encrypted();
+            }
+            if options.is_prompt {
+                ingest.set_prompt();
+            }
+            if options.queues {
+                ingest.set_queueing();
+            }
+            Ok(Publisher {
+                on_air: OnAir::new(self.rooms.clone(), room.clone(), stream.clone(), &permit),
+                claim,
+                ingest,
+                rights: permit.rights(),
+                source: options.source,
+                muted: [false; 2],
+                // Clients would fail to decrypt the silence that replaces a voice.
+                is_always_heard: options.is_encrypted
+                    || options.source == VideoSource::Screen
+                    || permit.access.is_admin
+                    || self.limits.voices == 0,
+                blanked: BTreeSet::new(),
+                overlap: options.overlap,
+                leaving: None,
+                rivals: self.rivals.clone(),
+                encoder,
+                last_received: self.rivals.started(room.name(), stream),
+                session: self.rooms.session(&permit, room),
+                withdrawn: withdrawn(self.clone(), permit).boxed(),
+                idle_limit: self.limits.publisher_idle,
+                idle: Box::pin(sleep(self.limits.publisher_idle)),
+            })
         })
     }
 }

@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use longspan_access::auth::Verb;
 use longspan_rooms::{Permit, origin};
 use tokio::time::timeout;
@@ -34,39 +35,41 @@ pub struct Takeover {
 
 impl Streams {
     /// Like [`publish`](Streams::publish), with the same refusals, but postpones the replacement of a live publisher.
-    pub async fn admit_publisher(
+    pub fn admit_publisher(
         self: &Arc<Self>,
         permit: Permit,
         options: Options,
-    ) -> Result<Admitted, Refused> {
-        // Without a controller or a snapshot the claim would fail later, when the client has left its old session.
-        let can_claim = self.node.has_controller() || self.node.knowledge().check().is_ok();
-        if !(can_claim && self.is_publishing(&permit).await?) {
-            let publisher = self.publish(permit, options).await?;
-            return Ok(Admitted::Claimed(Box::new(publisher)));
-        }
-        self.rooms.admission.admit(permit.protocol)?;
-        self.admit_unless_saturated(&permit)?;
-        if options.reconnects {
-            let (stream, room) = (
-                permit.stream(Verb::Publish)?,
-                self.rooms.get(&permit.access.room)?,
-            );
-            let (encoder, identity) = (
-                self.rivals.encoder(&permit, stream),
-                &permit.access.identity,
-            );
-            (self
-                .rivals
-                .admit(&encoder, &self.node, &room, stream, identity))
-            .await?;
-        }
-        drop(self.publications.reserve(&permit.access.room.tenant)?);
-        Ok(Admitted::Takeover(Box::new(Takeover {
-            streams: self.clone(),
-            permit,
-            options,
-        })))
+    ) -> BoxFuture<'_, Result<Admitted, Refused>> {
+        Box::pin(async move {
+            // Without a controller or a snapshot the claim would fail later, when the client has left its old session.
+            let can_claim = self.node.has_controller() || self.node.knowledge().check().is_ok();
+            if !(can_claim && self.is_publishing(&permit).await?) {
+                let publisher = self.publish(permit, options).await?;
+                return Ok(Admitted::Claimed(Box::new(publisher)));
+            }
+            self.rooms.admission.admit(permit.protocol)?;
+            self.admit_unless_saturated(&permit)?;
+            if options.reconnects {
+                let (stream, room) = (
+                    permit.stream(Verb::Publish)?,
+                    self.rooms.get(&permit.access.room)?,
+                );
+                let (encoder, identity) = (
+                    self.rivals.encoder(&permit, stream),
+                    &permit.access.identity,
+                );
+                (self
+                    .rivals
+                    .admit(&encoder, &self.node, &room, stream, identity))
+                .await?;
+            }
+            drop(self.publications.reserve(&permit.access.room.tenant)?);
+            Ok(Admitted::Takeover(Box::new(Takeover {
+                streams: self.clone(),
+                permit,
+                options,
+            })))
+        })
     }
 
     /// Whether the permit's identity is known to publish its stream. A room's state names only the publisher's edge.

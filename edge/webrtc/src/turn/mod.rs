@@ -27,6 +27,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
 };
+use url::Url;
 
 use self::quota::{Quota, Slot};
 pub use self::{
@@ -134,10 +135,11 @@ impl Turn {
 
 /// The `turns:` URL (RFC 7065) with the host and port of an HTTPS URL.
 fn url(https_url: &str) -> Option<String> {
-    let authority = https_url.strip_prefix("https://")?.split('/').next()?;
-    let has_port = authority.contains(':') && !authority.ends_with(']');
-    let port = if has_port { "" } else { ":443" };
-    Some(format!("turns:{authority}{port}?transport=tcp"))
+    let url = Url::parse(https_url)
+        .ok()
+        .filter(|it| it.scheme() == "https")?;
+    let (host, port) = (url.host_str()?, url.port_or_known_default()?);
+    Some(format!("turns:{host}:{port}?transport=tcp"))
 }
 
 /// The best UDP candidate, in IPv4 if possible, which clients expect of a relayed address. The session receives
