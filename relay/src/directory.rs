@@ -6,6 +6,7 @@ use bytes::Bytes;
 use longspan_proto::{
     control,
     ids::{BootId, Net, NodeId, Region, Zone},
+    release_0_9,
     wire::Role,
 };
 use longspan_topology::geo::distance_km;
@@ -19,6 +20,8 @@ pub struct Directory {
     pub ticket_keys: Vec<Bytes>,
     /// Those of the edges that are confined to a tenant. They have no URLs in `nodes`.
     pub tenant_edges: BTreeMap<NodeId, control::TenantEdge>,
+    /// The backbone's version, for [`Version::from_wire`](longspan_proto::version::Version::from_wire).
+    pub backbone_version: u32,
 }
 
 impl Directory {
@@ -64,6 +67,7 @@ impl Directory {
             nodes,
             ticket_keys: directory.ticket_keys,
             tenant_edges,
+            backbone_version: directory.backbone_version,
         }
     }
 }
@@ -89,9 +93,9 @@ pub struct NodeInfo {
     pub lat: f64,
     /// Degrees east.
     pub lon: f64,
-    /// The addresses of its QUIC socket on `internet`, best first, for nodes and controllers that know no nets.
+    /// The addresses of its QUIC socket on `internet`, best first.
     pub quic: Vec<SocketAddr>,
-    /// Its nets; empty if it or the controller knows none.
+    /// Its nets; if there are none, it is on `internet` at `quic`.
     pub nets: Vec<NetInfo>,
     /// Its address for users; empty if it has none.
     pub http_url: String,
@@ -99,10 +103,8 @@ pub struct NodeInfo {
     pub rtmp_url: String,
     /// The address of its private listener.
     pub admin_url: String,
-    /// The program's version.
+    /// The release of its binary.
     pub version: String,
-    /// What it supports ([`longspan_proto::features`]).
-    pub features: u64,
     /// For an edge: the relays it is attached to, best first.
     pub attached: Vec<NodeId>,
     /// An operator drains it.
@@ -174,7 +176,7 @@ impl NodeInfo {
             rtmp_url: self.rtmp_url.clone(),
             admin_url: self.admin_url.clone(),
             version: self.version.clone(),
-            features: self.features,
+            features: release_0_9::NODE_FEATURES,
             tenant_edge: None,
             attached: self.attached.iter().map(ToString::to_string).collect(),
             draining: self.draining,
@@ -245,7 +247,6 @@ impl NodeInfo {
             rtmp_url: node.rtmp_url,
             admin_url: node.admin_url,
             version: node.version,
-            features: node.features,
             attached: node
                 .attached
                 .iter()
@@ -280,7 +281,6 @@ pub(crate) mod tests {
             rtmp_url: String::new(),
             admin_url: String::new(),
             version: String::new(),
-            features: 0,
             attached: Vec::new(),
             draining: false,
             cordoned: false,

@@ -15,7 +15,7 @@
 //! * [`node`]: the running node, and the handle through which an edge publishes, subscribes and calls.
 //! * [`quic`]: connections between neighbours; [`probe`]: probes beside them; `calls`: streams along a path.
 //! * [`pools`]: the limits that tenants share.
-//! * [`control`]: the session with the controllers; `rooms`: the rooms watched over it.
+//! * [`control`]: the session with the controllers; `rooms`: the rooms watched over it; [`channel`]: gRPC channels.
 //! * [`autonomy`]: classes without a controller; `registries`: its driver; `overlay`: what it adds to a room.
 //! * `tickets`: lets edges into the rooms that a controller gave them; `confinement`: keeps a tenant's edge to its tenant.
 //! * `engine`: runs the forwarding core; `shared`: the state that the tasks of a node share.
@@ -23,6 +23,7 @@
 
 pub mod autonomy;
 mod calls;
+pub mod channel;
 mod config;
 mod confinement;
 pub mod congestion;

@@ -36,8 +36,7 @@ pub(crate) struct Peer {
     pub boot: BootId,
     pub region: Region,
     pub certificate: PeerCertificate,
-    /// The feature bits of its hello.
-    pub features: u64,
+    pub accepts_lanes: bool,
     pub conn: quinn::Connection,
     /// Of a lane: the first connection of its link.
     pub primary: Option<Arc<Peer>>,

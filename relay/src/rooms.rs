@@ -132,9 +132,6 @@ impl Rooms {
                 (new.group, new.moved) = (held.group, held.moved);
                 new.members.clone_from(&held.members);
             }
-            if new.control.is_none() {
-                new.control.clone_from(&held.control);
-            }
         }
         entry.sent = Some(Arc::new(new));
         entry.publish(false);

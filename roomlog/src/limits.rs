@@ -3,7 +3,7 @@ use std::time::Duration;
 /// How a command is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rules {
-    /// All keys share the limits of the room and the member. Every release has these rules.
+    /// All keys share the limits of the room and the member.
     Basic,
     /// Strokes and the controls of a class have budgets, and an erasure covers all mentions of a member.
     Classroom,
@@ -43,7 +43,7 @@ pub struct Limits {
     pub ended_sessions: usize,
     /// An unused room is removed this long after its last use.
     pub room_idle: Duration,
-    /// Unused. Stored for earlier versions.
+    /// Unused, but part of the stored format.
     pub forgotten_rooms: usize,
     /// Bytes that all rooms of a group take together, which also bounds its snapshots. When they are reached, retained
     /// messages are removed, and then only deletions are accepted.

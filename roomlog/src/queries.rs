@@ -38,7 +38,7 @@ const SESSION_MS: u64 = 300_000;
 
 const NOT_LEADER: &str = "it is not the leader of the room's placement group";
 const BUSY: &str = "the tenant has its share of the relay's concurrent queries";
-const LEFT: &str = "earlier data is still arriving, or a relay lacks the feature classroom_state";
+const LEFT: &str = "earlier data is still arriving";
 const MOVED: &str = "the room is being moved";
 
 struct Queries {

@@ -1,7 +1,7 @@
 //! Tenants' [shares](longspan_proto::share) of a placement group's rooms and memory. Pure.
 //!
 //! The group's leader enforces them, by what it proposes. The state machine knows only the limits of the whole group, so
-//! members of all releases stay in step.
+//! all members stay in step.
 
 use std::collections::BTreeSet;
 
@@ -72,11 +72,6 @@ impl Shares {
         self.bytes.admits(limit, tenant, &self.tenancy)
     }
 
-    /// What the controllers had announced at the last count.
-    pub fn tenancy(&self) -> &Tenancy {
-        &self.tenancy
-    }
-
     /// `grows`: the command needs memory, of which `kept` bytes do not give way.
     fn take(
         &mut self,
@@ -110,9 +105,7 @@ impl Shares {
     /// the state machine would take them from all tenants when the group is full.
     pub fn shed(&self, state: &StateMachine) -> Vec<Command> {
         let mut commands = self.halve_histories(state);
-        if self.tenancy.can_evict {
-            commands.extend(self.evict_journals(state));
-        }
+        commands.extend(self.evict_journals(state));
         commands
     }
 
@@ -132,7 +125,7 @@ impl Shares {
             }
             let (before, bytes) = (room.retention(), room.history_bytes() / 2);
             held.remove(&tenant, bytes);
-            // All releases know this command. The second one restores the retention, but not the messages.
+            // The second command restores the retention, but not the messages.
             commands.extend([Retention { bytes, ..before }, before].map(|retention| {
                 let room = name.clone();
                 Command::SetRetention { room, retention }

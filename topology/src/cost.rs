@@ -15,7 +15,7 @@ pub struct Metrics {
 }
 
 /// Latency added by each node that a frame crosses, in µs: reading, queueing and writing it. An
-/// assumption until `bench chain` measures more than one machine.
+/// assumption until it is measured on more than one machine.
 pub const HOP_US: i64 = 500;
 
 /// Extra cost of an edge's link to a relay other than its best one, in µs. It is higher than the

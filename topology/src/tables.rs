@@ -94,8 +94,7 @@ pub fn check(
     for node in &routes.neighbours {
         known(&|| "the list of neighbours".into(), node)?;
     }
-    // Capacities may name nodes that no longer exist: an older controller does not know the field,
-    // so its changes leave the old values in place.
+    // Capacities may name nodes that no longer exist.
     if let Some(((to, net), _)) = routes.capacities.iter().find(|(_, bps)| **bps == 0) {
         let (to, net) = (to.clone(), net.clone());
         return Err(Refusal::NoCapacity { to, net });

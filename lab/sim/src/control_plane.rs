@@ -193,7 +193,10 @@ impl ControlPlane {
             next_ticket: 0,
             limits: Limits {
                 recompute_every: setup.recompute_every,
-                snapshot_max_age: setup.snapshot_max_age,
+                snapshot_max_age: match setup.has_logs {
+                    true => setup.snapshot_max_age,
+                    false => Duration::ZERO,
+                },
                 large_backbone: if setup.has_subsets { 0 } else { usize::MAX },
                 ..Limits::default()
             },

@@ -1,4 +1,4 @@
-//! Single faults on the path of a track, measured: `longspan bench failover --sim` prints the results.
+//! Single faults on the path of a track, measured: `longspan-bench failover --sim` prints the results.
 //!
 //! A backbone of one relay and one edge a region gets fault after fault; each is repaired before the next one. A
 //! track of 50 frames a second crosses it from one edge to another. The fault hits a link between two relays on its

@@ -77,7 +77,7 @@ pub(crate) struct Node {
     /// The neighbours it should be connected to.
     pub wanted: BTreeSet<usize>,
     pub session: Option<Session>,
-    /// `None` unless it runs and announces the feature.
+    /// `None` unless it runs in a world that `has_logs`.
     pub hub: Option<Box<Hub>>,
     /// The saved snapshot, and when it was saved in Unix ms.
     pub disk: (autonomy::Saved, u64),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use longspan_core::parse;
 use longspan_proto::{
     control::{self, to_node},
-    features,
     ids::{Generation, NodeId, RoomName},
+    version,
 };
 use longspan_relay::{
     autonomy::Input,
@@ -41,11 +41,7 @@ impl World {
             latitude: placed.lat,
             longitude: placed.lon,
             quic_addresses: vec![format!("10.{}.{}.1:7443", node / 256, node % 256)],
-            features: match self.setup.has_logs {
-                true => features::announced(),
-                false if self.setup.has_subsets => features::SUBSETS.bit(),
-                false => 0,
-            },
+            version: version::RELEASE.into(),
             attached: attached.iter().map(ToString::to_string).collect(),
             ..Default::default()
         };

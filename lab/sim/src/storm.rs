@@ -17,7 +17,7 @@ use longspan_relay::{
 
 use crate::{Rng, queue::Queue};
 
-/// The CPU time of a controller for each kind of work, rounded up from profiles of `bench control`.
+/// The CPU time of a controller for each kind of work, rounded up from profiles of `longspan-bench control`.
 const HANDSHAKE: Duration = Duration::from_micros(800);
 const REFUSAL: Duration = Duration::from_micros(200);
 const JOIN: Duration = Duration::from_micros(1_000);

@@ -62,9 +62,9 @@ pub enum Tables {
 /// How a world is set up.
 #[derive(Clone)]
 pub struct Setup {
-    /// Relays keep room logs, and all nodes announce the features of this release.
+    /// Relays keep room logs, and classes can start without a controller.
     pub has_logs: bool,
-    /// `controller.snapshot_max_age`. It needs `has_logs`.
+    /// `controller.snapshot_max_age`. Without `has_logs` it counts as zero.
     pub snapshot_max_age: Duration,
     /// Edges get subsets of the nodes and routes, as in a large backbone.
     pub has_subsets: bool,

@@ -136,11 +136,7 @@ impl Open {
             room: get_room(&mut r)?,
             generation: Generation(u64::from_be_bytes(r.array("generation")?)),
             ticket: r.bytes("ticket", MAX_TICKET)?,
-            // Older senders omit it.
-            group: match r.remaining() {
-                0 => 0,
-                _ => r.varint("group")?,
-            },
+            group: r.varint("group")?,
         })
     }
 }
@@ -278,16 +274,6 @@ mod tests {
         }
         .encode(&mut out);
         assert_eq!(&out[..], b"\x08\x04hk-1");
-    }
-
-    #[test]
-    fn an_opening_may_omit_the_group() {
-        let mut out = BytesMut::new();
-        open(Vec::new(), Verb::State).encode(&mut out);
-        let body = out.freeze().slice(2..);
-        let without = Open::decode(body.slice(..body.len() - 1)).unwrap();
-        assert_eq!(without.group, 0);
-        assert_eq!(Open::decode(body).unwrap().group, 7);
     }
 
     #[test]

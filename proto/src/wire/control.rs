@@ -274,17 +274,12 @@ const END: u64 = 4;
 const UNSUBSCRIBE: u64 = 5;
 const GROUP_DROPPED: u64 = 6;
 const GO_AWAY: u64 = 7;
-/// Older nodes ignore it.
 const BUDGET: u64 = IGNORABLE;
-/// Older nodes ignore it.
 const STALLED: u64 = IGNORABLE + 1;
-/// Sent only to nodes with [`FEATURE_LINK_STATUS`].
 const LINK_STATUS: u64 = IGNORABLE + 2;
 const POLICY: u64 = IGNORABLE + 3;
 
-/// The bit in a hello's features by which a node announces that it reads [`LinkStatus`].
-pub const FEATURE_LINK_STATUS: u64 = 1 << 1;
-/// The bit by which a node announces that it accepts lanes (WIRE.md, "Lanes").
+/// The bit in a hello's features by which a node announces that it accepts lanes (WIRE.md, "Lanes").
 pub const FEATURE_LANES: u64 = 1 << 3;
 /// The bit by which a dialer marks its connection as a lane.
 pub const IS_LANE: u64 = 1 << 4;

@@ -8,8 +8,6 @@ use super::{
 };
 use crate::ids::NodeId;
 
-/// The bit in a hello's features by which a node says that it takes these datagrams.
-pub const FEATURE: u64 = 1;
 /// The label under which [`RecordCopy::connection`] is exported from the TLS session.
 pub const EXPORT_LABEL: &[u8] = b"EXPORTER-longspan-connection";
 /// Most records of a block.

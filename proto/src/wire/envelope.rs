@@ -16,8 +16,6 @@ pub const MAX_TOPIC: usize = 64;
 pub const MAX_KEY: usize = 128;
 /// Longest member name, in bytes.
 pub const MAX_MEMBER: usize = 256;
-/// The same at a node without the feature `scheduling`, which cannot decode a longer one.
-pub const MAX_MEMBER_OF_OLDER_NODES: usize = 128;
 
 /// How a message is ordered and kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

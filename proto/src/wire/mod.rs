@@ -21,9 +21,9 @@ pub mod tunnel;
 
 pub use codec::{Error, MAX_VARINT, Reader, Writer, peek_varint, unzigzag, zigzag};
 pub use control::{
-    Budget, End, EndReason, FEATURE_LANES, FEATURE_LINK_STATUS, GroupDropped, Hello, IGNORABLE,
-    IS_LANE, LinkCondition, LinkStatus, MAX_MESSAGE, MAX_PATH, MAX_REASON, MAX_TICKET, Message, Ok,
-    Policy, Role, Stalled, Start, Subscribe, Unsubscribe, Update,
+    Budget, End, EndReason, FEATURE_LANES, GroupDropped, Hello, IGNORABLE, IS_LANE, LinkCondition,
+    LinkStatus, MAX_MESSAGE, MAX_PATH, MAX_REASON, MAX_TICKET, Message, Ok, Policy, Role, Stalled,
+    Start, Subscribe, Unsubscribe, Update,
 };
 pub use frame::{
     CONTINUED, Flags, Frame, GROUP_STREAM, GroupEvent, GroupHeader, GroupReader, MAX_FRAME,

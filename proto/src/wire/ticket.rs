@@ -86,7 +86,7 @@ impl Terms {
         self.allow(country) || (role == Role::Edge && !self.binds_all)
     }
 
-    /// The last fields, left out where they are 0: older nodes do not read that far.
+    /// The last fields, left out where they are 0.
     fn put_tail(&self, out: &mut BytesMut) {
         if self.deadline_ms > 0 || self.version > 0 {
             out.varint(self.deadline_ms.into());
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_follows_all_that_older_nodes_read() {
+    fn a_deadline_follows_all_other_fields() {
         let mut patient = ticket();
         patient.terms.deadline_ms = 2_000;
         let body = |signed: Bytes| signed.slice(..signed.len() - SIGNATURE_LEN);

@@ -8,8 +8,6 @@ use super::{
 };
 use crate::ids::NodeId;
 
-/// The bit in a hello's features by which a relay announces that it accepts tunnels.
-pub const FEATURE: u64 = 1 << 2;
 /// The type of the stream.
 pub const TUNNEL_STREAM: u64 = 6;
 /// The byte with which a relay reports that the tunnel is open.

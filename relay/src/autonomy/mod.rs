@@ -23,6 +23,7 @@ use longspan_proto::{
     control::{Join, RoomAction},
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
+    version::Version,
 };
 use longspan_topology::routes::Routes;
 
@@ -233,6 +234,11 @@ impl Autonomy {
     /// How far the snapshot can be relied on.
     pub fn knowledge(&self, now: Time) -> Knowledge {
         self.cx.snapshot.knowledge(now)
+    }
+
+    /// The backbone's version according to the snapshot, whatever its age.
+    pub fn backbone_version(&self) -> Version {
+        Version::from_wire(self.cx.snapshot.head().backbone_version)
     }
 
     /// Whether there is a session with a leader that is near.

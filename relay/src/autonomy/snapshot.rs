@@ -53,6 +53,7 @@ pub(super) struct Snapshot {
     revision: u64,
     max_age: Duration,
     digest: u64,
+    backbone_version: u32,
     /// A time, and the age then.
     confirmed: Option<(Time, Duration)>,
     /// The tenant and the value, by key.
@@ -102,6 +103,7 @@ impl Snapshot {
                 .insert(key, (tenant, Bytes::copy_from_slice(&value)));
         }
         (self.revision, self.digest) = (change.revision, change.digest);
+        self.backbone_version = change.backbone_version;
         self.max_age = Duration::from_millis(change.max_age_ms);
         self.confirmed = Some((now, Duration::ZERO));
         Some(keys)
@@ -132,6 +134,7 @@ impl Snapshot {
             revision: self.revision,
             max_age_ms: self.max_age.as_millis() as u64,
             digest: self.digest,
+            backbone_version: self.backbone_version,
             is_whole: true,
             ..Default::default()
         }

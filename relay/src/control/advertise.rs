@@ -1,4 +1,4 @@
-//! The addresses that a node advertises. Host names stay names, and are also resolved for nodes that know no names.
+//! The addresses that a node advertises. Host names stay names, and are also resolved for `Node.quic_addresses`.
 
 use std::{
     net::{Ipv6Addr, SocketAddr},

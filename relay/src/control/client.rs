@@ -35,7 +35,7 @@ pub struct Session {
     pub client: NodesClient<Channel>,
     /// The node's lease.
     pub id: i64,
-    /// The number that the controller gave to the session's connection; 0: an older controller, which gives none.
+    /// The number that the controller gave to the session's connection.
     pub connection: u64,
 }
 
@@ -166,12 +166,10 @@ impl Client {
         let mut current = self.current.subscribe();
         loop {
             let session = self.session(&mut current).await?;
-            // An older controller would take the first claim for the newer one.
-            let is_numbered = session.connection > 0;
             tokio::select! {
                 biased;
                 reply = reply(send(session)) => return reply,
-                Ok(()) = current.changed(), if is_numbered => {}
+                Ok(()) = current.changed() => {}
             }
         }
     }

@@ -2,16 +2,15 @@
 
 use std::{collections::HashMap, io, time::Duration};
 
-use hyper_util::rt::TokioIo;
 use longspan_proto::pace::Pace;
 use longspan_tls::explain;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tonic::transport::{self, Certificate, Channel, ClientTlsConfig, Endpoint, Uri};
-use tower::service_fn;
 
 use super::rotation::CONNECT_TIMEOUT;
 use crate::{
+    channel::{self, Dial},
     config::{BindError, Config, Io, WrapStream},
     tls::{Identity, Loaded},
 };
@@ -96,29 +95,25 @@ impl Controllers {
     /// Connects directly. The controller need not be on the operator's list.
     pub async fn connect(&self, url: &str) -> Result<Channel, String> {
         let wrap = self.wrap.clone();
-        let connector = service_fn(move |uri: Uri| {
+        let dial: Dial = Box::new(move |uri| {
             let wrap = wrap.clone();
-            async move { dial(&uri, wrap).await.map(TokioIo::new) }
+            Box::pin(async move { dial(&uri, wrap).await })
         });
-        let connected = self.endpoint(url)?.connect_with_connector(connector).await;
-        connected.map_err(|error| explain(&error))
+        self.connect_with(url, dial).await
     }
 
     /// Connects over a byte stream that leads to the controller.
-    pub async fn connect_over(
-        &self,
-        url: &str,
-        stream: impl Io + 'static,
-    ) -> Result<Channel, String> {
-        let mut stream = Some(TokioIo::new(stream));
-        let connector = service_fn(move |_: Uri| {
-            std::future::ready(
-                stream
-                    .take()
-                    .ok_or_else(|| io::Error::other("the tunnel is closed")),
-            )
+    pub async fn connect_over(&self, url: &str, stream: Box<dyn Io>) -> Result<Channel, String> {
+        let mut stream = Some(stream);
+        let dial: Dial = Box::new(move |_| {
+            let stream = stream.take();
+            Box::pin(async move { stream.ok_or_else(|| io::Error::other("the tunnel is closed")) })
         });
-        let connected = self.endpoint(url)?.connect_with_connector(connector).await;
+        self.connect_with(url, dial).await
+    }
+
+    async fn connect_with(&self, url: &str, dial: Dial) -> Result<Channel, String> {
+        let connected = channel::connect_with(self.endpoint(url)?, dial).await;
         connected.map_err(|error| explain(&error))
     }
 

@@ -45,6 +45,8 @@ pub(super) struct Ended {
     pub name_in_use: bool,
     /// An operator has revoked this node.
     pub is_revoked: bool,
+    /// The node's release is older than the backbone's version.
+    pub is_too_old: bool,
 }
 
 impl From<String> for Ended {
@@ -79,9 +81,10 @@ impl From<tonic::Status> for Ended {
                 .and_then(|ms| ms.to_str().ok()?.parse().ok())
                 .map(Duration::from_millis),
             name_in_use: status.code() == Code::AlreadyExists,
-            // Controllers of every release say it in these words, and use the code for other faults of a certificate, too.
+            // Controllers say it in these words, and use the code for other faults of a certificate, too.
             is_revoked: status.code() == Code::PermissionDenied
                 && status.message().contains(" is revoked: "),
+            is_too_old: status.code() == Code::FailedPrecondition,
             was_welcomed: false,
         }
     }
@@ -281,7 +284,9 @@ fn apply(
                 log.set_policies(policies);
             }
         }
-        to_node::Message::UserKeys(_) | to_node::Message::Keyring(_) => {
+        // Only a leader of 0.9.0 sends it (`release_0_9`), beside the keyring.
+        to_node::Message::UserKeys(_) => {}
+        to_node::Message::Keyring(_) => {
             if let Some(handler) = shared.message_handler.get() {
                 handler(message);
             }

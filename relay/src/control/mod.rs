@@ -46,6 +46,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut session = session::Session::new(me, shared.rooms.clone(), saved);
     let mut answer_timeout = AnswerTimeout::default();
     let mut is_known_lost = false;
+    let mut is_known_too_old = false;
     loop {
         let leader = rotation.take_leader();
         let url = leader.unwrap_or_else(|| client.controllers.listed(rotation.next_listed()));
@@ -62,9 +63,14 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             quic::close_all(&shared, b"another node has the same name");
         }
         let why = format!("{url}: {}", ended.why);
+        is_known_too_old &= !ended.was_welcomed;
         // A warning when the session is lost, not for each attempt.
         if ended.is_revoked && shared.set_revoked(true) {
             is_known_lost = true;
+            tracing::error!("{why}");
+        } else if ended.is_too_old && !is_known_too_old {
+            is_known_lost = true;
+            is_known_too_old = true;
             tracing::error!("{why}");
         } else if ended.was_welcomed || !is_known_lost {
             is_known_lost = true;

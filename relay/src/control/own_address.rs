@@ -57,7 +57,7 @@ impl OwnAddress {
         self.found.borrow().clone().map(drop)
     }
 
-    /// A controller has seen this node at an address; empty: it does not say.
+    /// A controller has seen this node at an address.
     pub(super) fn set_seen(&self, address: &str) {
         if let Some(ip) = address.parse().ok().filter(|ip| is_for_others(*ip)) {
             self.seen

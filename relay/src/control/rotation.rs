@@ -12,7 +12,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A controller answers a Join within this. One whose process is stopped accepts the connection and stays silent:
 /// with `PAUSE_MAX` on top, the node is with the next one before that one's grace period ends (10 s).
 pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(2);
-/// The Welcome follows the answer within this. A leader of an older release admits no node while it computes routes.
+/// The Welcome follows the answer within this.
 pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// A controller that does not accept a connection within this counts as not reached. TCP and TLS take two round trips.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);

@@ -13,7 +13,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout},
 };
-use tonic::{Code, transport::Channel};
+use tonic::transport::Channel;
 
 use super::{
     connect::Controllers,
@@ -158,17 +158,12 @@ fn report_clock(shared: &Shared, offset_ms: i64) {
 /// Waits for an answer, and passes on how far this clock is ahead of the controller's. False: the connection broke.
 async fn ping(channel: Channel, measured: impl FnOnce(i64)) -> bool {
     let sent = Instant::now();
-    match NodesClient::new(channel).ping(PingRequest::default()).await {
-        Ok(reply) => {
-            // An older controller does not send its time.
-            if let theirs_ms @ 1.. = reply.get_ref().unix_ms {
-                measured(-longspan_clock::offset_ms(theirs_ms, sent.elapsed()));
-            }
-            true
-        }
-        // An older controller, which has no such call.
-        Err(status) => status.code() == Code::Unimplemented,
-    }
+    let Ok(reply) = NodesClient::new(channel).ping(PingRequest::default()).await else {
+        return false;
+    };
+    let theirs_ms = reply.get_ref().unix_ms;
+    measured(-longspan_clock::offset_ms(theirs_ms, sent.elapsed()));
+    true
 }
 
 #[cfg(test)]

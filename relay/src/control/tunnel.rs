@@ -8,7 +8,7 @@ use longspan_proto::{
     ids::NodeId,
     wire::{
         MAX_PATH, Priority, Role,
-        tunnel::{FEATURE, OPENED, Tunnel},
+        tunnel::{OPENED, Tunnel},
     },
 };
 use quinn::SendStream;
@@ -82,7 +82,7 @@ async fn through_mesh(shared: &Arc<Shared>, url: &str) -> Option<Connection> {
         return None;
     }
     let mut relays = shared.peers.neighbours();
-    relays.retain(|peer| peer.role == Role::Relay && peer.features & FEATURE != 0 && peer.works());
+    relays.retain(|peer| peer.role == Role::Relay && peer.works());
     relays.sort_by_cached_key(|peer| peer.conn.rtt());
     // Relays of one region are usually cut off together, so the nearest of each region come first.
     let mut regions = BTreeSet::new();
@@ -108,7 +108,7 @@ async fn through_mesh(shared: &Arc<Shared>, url: &str) -> Option<Connection> {
             let channel = shared
                 .control
                 .controllers
-                .connect_over(&url, stream)
+                .connect_over(&url, Box::new(stream))
                 .await
                 .ok()?;
             let via = Some(relay.node.clone());

@@ -1,6 +1,7 @@
 //! Claims, and what else a running node decides with or without a controller (docs/decisions/autonomy.md).
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use longspan_proto::{
     control::RoomAction,
     ids::{Generation, RoomName, Stream},
@@ -15,27 +16,29 @@ use crate::{
 
 impl Handle {
     /// Claims a stream for the publisher `identity` (empty: anonymous) at this node. See also [`Handle::take_overruled`].
-    pub async fn claim(
-        &self,
-        room: &RoomName,
-        stream: &Stream,
-        identity: &str,
-    ) -> Result<Claim, ClaimError> {
-        let claimant = Claimant {
-            room: room.clone(),
-            stream: stream.clone(),
-            identity: identity.to_owned(),
-        };
-        let knowledge = self.knowledge();
-        let Err(unusable) = knowledge.check() else {
-            return requests::claim(&self.shared, claimant).await;
-        };
-        match self.shared.control.claim(self.id(), &claimant).await {
-            Err(ClaimError::Unavailable(why)) if !knowledge.max_age.is_zero() => {
-                Err(ClaimError::Unavailable(format!("{unusable}; {why}")))
+    pub fn claim<'a>(
+        &'a self,
+        room: &'a RoomName,
+        stream: &'a Stream,
+        identity: &'a str,
+    ) -> BoxFuture<'a, Result<Claim, ClaimError>> {
+        Box::pin(async move {
+            let claimant = Claimant {
+                room: room.clone(),
+                stream: stream.clone(),
+                identity: identity.to_owned(),
+            };
+            let knowledge = self.knowledge();
+            let Err(unusable) = knowledge.check() else {
+                return requests::claim(&self.shared, claimant).await;
+            };
+            match self.shared.control.claim(self.id(), &claimant).await {
+                Err(ClaimError::Unavailable(why)) if !knowledge.max_age.is_zero() => {
+                    Err(ClaimError::Unavailable(format!("{unusable}; {why}")))
+                }
+                claimed => claimed,
             }
-            claimed => claimed,
-        }
+        })
     }
 
     /// The controller's answer, if it has refused a generation that is in use or granted another. The room's state notifies when there is one.
@@ -51,31 +54,33 @@ impl Handle {
     }
 
     /// Releases a stream of this generation or an older one. If that fails, the claim ends with this node's lease.
-    pub async fn release(
-        &self,
-        room: &RoomName,
-        stream: &Stream,
+    pub fn release<'a>(
+        &'a self,
+        room: &'a RoomName,
+        stream: &'a Stream,
         generation: Generation,
-    ) -> Result<(), ClaimError> {
-        let shared = &self.shared;
-        match shared
-            .autonomy
-            .change(|core, now| core.release(now, room, stream, generation))
-        {
-            // It continues when the caller stops waiting.
-            Some(true) => drop(
-                tokio::spawn(requests::release(
-                    shared.clone(),
-                    room.clone(),
-                    stream.clone(),
-                    generation,
-                ))
-                .await,
-            ),
-            Some(false) if !shared.control.has_claimed(room, stream, generation) => {}
-            _ => shared.control.release(room, stream, generation).await?,
-        }
-        Ok(())
+    ) -> BoxFuture<'a, Result<(), ClaimError>> {
+        Box::pin(async move {
+            let shared = &self.shared;
+            match shared
+                .autonomy
+                .change(|core, now| core.release(now, room, stream, generation))
+            {
+                // It continues when the caller stops waiting.
+                Some(true) => drop(
+                    tokio::spawn(requests::release(
+                        shared.clone(),
+                        room.clone(),
+                        stream.clone(),
+                        generation,
+                    ))
+                    .await,
+                ),
+                Some(false) if !shared.control.has_claimed(room, stream, generation) => {}
+                _ => shared.control.release(room, stream, generation).await?,
+            }
+            Ok(())
+        })
     }
 
     /// How far this node's snapshot can be relied on.
@@ -105,13 +110,13 @@ impl Handle {
     }
 
     /// An entry of the relays' snapshot. An error: no relay with a valid snapshot answers.
-    pub async fn look_up(&self, key: &str) -> Result<Option<Bytes>, String> {
-        requests::look_up(&self.shared.autonomy, key).await
+    pub fn look_up<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
+        Box::pin(async move { requests::look_up(&self.shared.autonomy, key).await })
     }
 
     /// Enforces and stores a change of a watched room, and passes it to the registries and later to a controller.
-    pub async fn act(&self, action: RoomAction) -> Result<(), String> {
-        requests::act(&self.shared, action).await
+    pub fn act(&self, action: RoomAction) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move { requests::act(&self.shared, action).await })
     }
 
     /// The actions that apply to a watched room, the oldest first. Its state notifies when they change.

@@ -93,6 +93,7 @@ impl Handle {
             "node": self.id(),
             "ready": self.ready().err(),
             "controller": shared.control.state().err(),
+            "backbone_version": self.backbone_version(),
             "warnings": self.warnings(),
             "peers": connections(|it| !it.is_standby() && !it.is_lane()),
             "standbys": connections(Peer::is_standby),

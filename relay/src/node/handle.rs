@@ -3,10 +3,12 @@
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use longspan_clock::unix_time;
 use longspan_proto::{
     control::{EdgeLoad, GroupStatus, Groups, MoveStatus, Moves, RoomState, to_node},
     ids::{Net, NodeId, RoomName, TrackId},
+    version::Version,
     wire::{Role, Start, call::Open, call::Verb, ticket::Terms, transfer::TransferTarget},
 };
 use longspan_topology::graph;
@@ -206,22 +208,28 @@ impl Handle {
 
     /// Calls a node over the best path that works, and waits until it accepts. `open.path`, `open.crossed` and the room's ticket
     /// are set here.
-    pub async fn call(&self, to: &NodeId, mut open: Open) -> Result<Call, CallError> {
-        let me = self.id();
-        if to == me {
-            return self.shared.served.call_self(me, open).await;
-        }
-        open.ticket = match self.shared.rooms.policy(&open.room) {
-            Some(tickets) => tickets.messages,
-            None => self.shared.rooms.ticket(&open.room, open.ticket),
-        };
-        let terms = Terms::read(&open.ticket).unwrap_or_default();
-        let paths = self
-            .shared
-            .derived_routes
-            .borrow()
-            .paths_within(&terms, me, to);
-        calls::dial::open(&self.shared, to, open, paths).await
+    pub fn call<'a>(
+        &'a self,
+        to: &'a NodeId,
+        mut open: Open,
+    ) -> BoxFuture<'a, Result<Call, CallError>> {
+        Box::pin(async move {
+            let me = self.id();
+            if to == me {
+                return self.shared.served.call_self(me, open).await;
+            }
+            open.ticket = match self.shared.rooms.policy(&open.room) {
+                Some(tickets) => tickets.messages,
+                None => self.shared.rooms.ticket(&open.room, open.ticket),
+            };
+            let terms = Terms::read(&open.ticket).unwrap_or_default();
+            let paths = self
+                .shared
+                .derived_routes
+                .borrow()
+                .paths_within(&terms, me, to);
+            calls::dial::open(&self.shared, to, open, paths).await
+        })
     }
 
     /// Serves calls of a verb from now on. At most [`super::Limits::waiting_calls`] wait; further ones are answered
@@ -235,6 +243,13 @@ impl Handle {
         self.shared.directory.subscribe()
     }
 
+    /// The backbone's version: the higher of the latest directory's and the latest snapshot's. Both are saved, so it is
+    /// known without a controller.
+    pub fn backbone_version(&self) -> Version {
+        let of_snapshot = self.shared.autonomy.view(|core, _| core.backbone_version());
+        Version::from_wire(self.shared.directory.borrow().backbone_version).max(of_snapshot)
+    }
+
     /// Whether the controllers refuse this node as revoked. Then so do all other nodes.
     pub fn is_revoked(&self) -> watch::Receiver<bool> {
         self.shared.is_revoked.subscribe()
@@ -246,8 +261,11 @@ impl Handle {
     }
 
     /// A new connection to a controller, through the mesh if there is no direct one.
-    pub async fn connect_to_controller(&self, url: &str) -> Result<Channel, String> {
-        Ok(control::connect(&self.shared, url).await?.channel)
+    pub fn connect_to_controller<'a>(
+        &'a self,
+        url: &'a str,
+    ) -> BoxFuture<'a, Result<Channel, String>> {
+        Box::pin(async move { Ok(control::connect(&self.shared, url).await?.channel) })
     }
 
     /// Waits for a controller session as long as a failover takes. Precedes the requests of clients that do not retry.
@@ -438,3 +456,6 @@ impl Handle {
         self.shared.stop.child_token()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -20,11 +20,11 @@ mod sampler;
 
 use std::{
     collections::BTreeSet,
-    pin::Pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use longspan_proto::{ids::NodeId, wire::Role};
 use longspan_task::essential;
 use longspan_topology::{graph, routes::Routes};
@@ -78,12 +78,16 @@ pub struct Node {
     _threads: DropGuard,
 }
 
-type Service = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Service = BoxFuture<'static, ()>;
 
 impl Node {
     /// Opens the socket and reads the certificate and the last good table. Peers can connect from here on; they are
     /// answered once [`Node::run`] runs.
-    pub async fn bind(config: Config) -> Result<Node, BindError> {
+    pub fn bind(config: Config) -> BoxFuture<'static, Result<Node, BindError>> {
+        Box::pin(Node::open(config))
+    }
+
+    async fn open(config: Config) -> Result<Node, BindError> {
         let core = Forwarder::new(forward::Config {
             cache: config.cache.clone(),
             country: graph::country(&config.country),
@@ -180,7 +184,11 @@ impl Node {
 
     /// Runs until `shutdown` is cancelled. Then it announces that to its neighbours, serves them until they get their
     /// tracks elsewhere ([`Limits::leave`]), and closes every connection, within [`Limits::shutdown`].
-    pub async fn run(self, shutdown: CancellationToken) {
+    pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.run_tasks(shutdown))
+    }
+
+    async fn run_tasks(self, shutdown: CancellationToken) {
         let shared = self.shared;
         let tasks = TaskTracker::new();
         let stop = shared.stop.clone();

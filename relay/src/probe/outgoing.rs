@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use longspan_proto::{
     time::Time,
-    wire::{FEATURE_LINK_STATUS, LinkStatus, Message, Role},
+    wire::{LinkStatus, Message, Role},
 };
 use longspan_topology::policy::Media;
 
@@ -214,9 +214,7 @@ impl Outgoing {
                 false => tracing::info!(peer = %peer.node, %net, "the link is no longer congested"),
             }
         }
-        if peer.features & FEATURE_LINK_STATUS != 0 {
-            shared.engine.send(peer.key, Message::LinkStatus(status));
-        }
+        shared.engine.send(peer.key, Message::LinkStatus(status));
     }
 }
 

@@ -217,14 +217,9 @@ fn set_gauges(shared: &Shared, report: &LinkReport) {
         .set(capacity.unwrap_or(f64::NAN));
     metrics::gauge!("longspan_link_tcp", &labels)
         .set(f64::from(report.up && report.transport == "tcp"));
-    // An older neighbour reports no state.
-    let is_lossy = report.state.is_empty() && report.loss >= LOSSY;
-    let state = if is_lossy {
-        LinkCondition::Lossy.as_str()
-    } else {
-        &report.state
-    };
-    set_state(shared, report, |it| f64::from(report.up && it == state));
+    set_state(shared, report, |it| {
+        f64::from(report.up && it == report.state)
+    });
 }
 
 fn set_state(shared: &Shared, report: &LinkReport, value: impl Fn(&str) -> f64) {

@@ -190,7 +190,7 @@ fn copy_arrived(shared: &Shared, over: &Peer, copy: RecordCopy) -> Result<(), Er
 /// Sends a copy to the first node of its path if that is possible now. Its sender learns how many arrive.
 fn pass_on(shared: &Shared, mut copy: RecordCopy) {
     let next = shared.peers.get(&copy.path.remove(0));
-    if let Some(next) = next.filter(|next| next.repair.is_understood && next.role == Role::Relay) {
+    if let Some(next) = next.filter(|next| next.role == Role::Relay) {
         send_if_room(shared, &next, copy);
     }
 }

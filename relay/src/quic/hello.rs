@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use longspan_proto::{
-    features,
     ids::{BootId, NodeId, Region},
+    release_0_9,
     wire::{FEATURE_LANES, Hello, IS_LANE, MAX_MESSAGE, Message, Role, call::MessageReader},
 };
 use longspan_tls::PeerCertificate;
@@ -31,16 +31,13 @@ pub(crate) struct Greeted {
 }
 
 fn own_hello(config: &Config, is_lane: bool) -> Message {
-    let unused = if config.hooks.socket.is_some() {
-        FEATURE_LANES
-    } else {
-        0
-    };
+    let accepts_lanes = config.hooks.socket.is_none();
+    let lanes = if accepts_lanes { FEATURE_LANES } else { 0 };
     let lane = if is_lane { IS_LANE } else { 0 };
     Message::Hello(Hello {
         version: limits::VERSION,
         min_version: limits::MIN_VERSION,
-        features: (features::OF_LINKS & !unused) | lane,
+        features: release_0_9::LINK_FEATURES | lanes | lane,
         node: config.node.clone(),
         role: config.role,
         boot: config.boot,

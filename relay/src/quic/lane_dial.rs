@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use longspan_proto::wire::FEATURE_LANES;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
@@ -26,7 +25,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// Opens lanes as long as the link's first connection lasts.
 pub(super) async fn run(shared: Arc<Shared>, tasks: TaskTracker, primary: Arc<Peer>) {
-    let may_dial = primary.features & FEATURE_LANES != 0
+    let may_dial = primary.accepts_lanes
         && primary.worker.protocol == Protocol::Udp
         && shared.config.hooks.socket.is_none();
     let port = shared.endpoint.port(&primary.worker.net);

@@ -11,8 +11,8 @@ use std::{
 
 use bytes::BytesMut;
 use longspan_proto::wire::{
-    End, EndReason, MAX_MESSAGE, Message, Policy, Start, Subscribe, call::MessageReader, datagram,
-    probe, ticket,
+    End, EndReason, FEATURE_LANES, MAX_MESSAGE, Message, Policy, Start, Subscribe,
+    call::MessageReader, datagram, probe, ticket,
 };
 use longspan_topology::link::ProbeIntervals;
 use parking_lot::Mutex;
@@ -74,7 +74,6 @@ pub(super) fn begin(
             Refusal::Protocol(format!("cannot derive the connection's identifier: {e:?}"))
         })?;
     let is_tcp = worker.protocol == Protocol::Tcp;
-    let takes_datagrams = greeted.features & datagram::FEATURE != 0;
     let engine = &shared.engine;
     let now = engine.clock().now();
     let intervals = if is_tcp {
@@ -95,7 +94,7 @@ pub(super) fn begin(
         key: PeerKey(engine.next_id()),
         worker: worker.clone(),
         link: Arc::new(Link::new(probe::Key::new(&secret), monitor, now)),
-        repair: Arc::new(Repairing::new(repair, takes_datagrams, connection)),
+        repair: Arc::new(Repairing::new(repair, connection)),
         node: greeted.node,
         role: greeted.role,
         boot: greeted.boot,
@@ -106,7 +105,7 @@ pub(super) fn begin(
         conn,
         primary: greeted.primary,
         dialed,
-        features: greeted.features,
+        accepts_lanes: greeted.features & FEATURE_LANES != 0,
         since: now,
         state: Mutex::new(PeerState::new(now, is_tcp)),
         leaving: AtomicBool::new(false),

@@ -7,14 +7,12 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::pieces::Pieces;
-use crate::repair::{self, Measured, Repair, policy::Mode};
+use crate::repair::{self, Measured, Repair};
 
 pub(crate) struct Repairing {
     core: Mutex<Repair>,
     /// So that frames on a clean link take no lock.
     is_used: AtomicBool,
-    /// The peer is of a release that takes datagrams.
-    pub is_understood: bool,
     /// Names the connection in copies.
     pub connection: [u8; 8],
     /// The core may have datagrams.
@@ -28,14 +26,10 @@ pub(crate) struct Repairing {
 }
 
 impl Repairing {
-    pub fn new(mut config: repair::Config, is_understood: bool, connection: [u8; 8]) -> Repairing {
-        if !is_understood {
-            config.forced = Some(Mode::Streams);
-        }
+    pub fn new(config: repair::Config, connection: [u8; 8]) -> Repairing {
         Repairing {
             core: Mutex::new(Repair::new(config)),
             is_used: AtomicBool::new(false),
-            is_understood,
             connection,
             outgoing: Notify::new(),
             incoming: Notify::new(),

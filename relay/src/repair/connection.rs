@@ -403,7 +403,7 @@ impl Repair {
         };
         Choice {
             mode,
-            reason: "set by configuration, or one end runs an older release",
+            reason: "set by configuration",
             ..choice
         }
     }

@@ -1,4 +1,4 @@
-//! Reads PEM files (RFC 7468) as operators have them: saved or pasted on other systems, or joined from several.
+//! Reads PEM files (RFC 7468), and names the cause if one is unusable.
 
 use std::{fs, path::Path};
 
@@ -49,19 +49,21 @@ fn read(
         let why = "it is DER or PKCS #12, not PEM; convert it with openssl";
         return Err(unusable(why.to_owned()));
     }
-    let pem = clean(&text.map_err(|error| unusable(error.to_string()))?);
+    let text = text.map_err(|error| unusable(error.to_string()))?;
+    // The parser would skip that section, and a chain would lack a certificate.
+    let is_misplaced = |line: &str| line.rfind("-----BEGIN ").is_some_and(|at| at > 0);
+    if let Some(at) = text.lines().position(is_misplaced) {
+        let line = at + 1;
+        return Err(unusable(format!(
+            "line {line}: -----BEGIN must be at the start of a line"
+        )));
+    }
+    let pem = format!("{}\n", text.trim_end());
     match check(pem.as_bytes()) {
         Ok(()) => Ok(pem.into_bytes()),
         Err(pem::Error::NoItemsFound) => Err(unusable(format!("it contains {}", content(&pem)))),
         Err(error) => Err(unusable(explain(&error))),
     }
-}
-
-/// The parser ignores a `-----BEGIN` inside a line, and with it everything up to the next one.
-fn clean(text: &str) -> String {
-    let lines = text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    // Two files were joined, and the first one has no newline at its end.
-    lines.replace("----------BEGIN ", "-----\n-----BEGIN ") + "\n"
 }
 
 /// What a file contains instead.
@@ -122,9 +124,7 @@ mod tests {
             chain.clone(),
             chain.replace('\n', "\r\n"),
             chain.trim_end().to_owned(),
-            format!("\u{feff}{ONE}\u{feff}{TWO}"),
-            format!("{}{TWO}", ONE.trim_end()),
-            chain.replace('\n', " \n\n  "),
+            format!("\u{feff}{chain}"),
             format!("subject=CN = n\n{chain}"),
         ] {
             assert_eq!(read(form.as_bytes()), Ok(whole.clone()), "{form:?}");
@@ -134,6 +134,8 @@ mod tests {
     #[test]
     fn what_is_no_certificate_is_told_with_its_file() {
         let cut = format!("{ONE}{}", &TWO[..40]);
+        let joined = format!("{}{TWO}", ONE.trim_end());
+        let indented = format!("{ONE}  {TWO}");
         for (content, why) in [
             (&b""[..], "it contains no -----BEGIN"),
             (
@@ -142,6 +144,11 @@ mod tests {
             ),
             (&[0x30, 0x82, 0x01, 0xff], "it is DER"),
             (&[0x30, 0x77, 0x02, 0x01], "it is DER"),
+            (joined.as_bytes(), "line 4: -----BEGIN must be at the start"),
+            (
+                indented.as_bytes(),
+                "line 5: -----BEGIN must be at the start",
+            ),
             (cut.as_bytes(), "END CERTIFICATE----- is missing"),
             (
                 &ONE.replace("AAEC", "AA!C").into_bytes(),

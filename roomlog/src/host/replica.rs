@@ -9,11 +9,9 @@ use std::{
 use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{GroupStatus, LimitUse, journal_change::Change},
-    features::CLASSROOM_STATE,
     ids::{Generation, RoomName, SessionId},
     time::Time,
     wire::{
-        Role,
         envelope::{Class, Envelope},
         room::Answer,
         transfer::LogId,
@@ -31,7 +29,7 @@ use super::{
         policy::Policies,
         room::check_format,
         room_transfer::TransferManager,
-        rules::RuleChooser,
+        rules,
         shares::Shares,
         state_machine::{Command, RoomLocation, StateMachine},
         tracks::RoomTracks,
@@ -83,7 +81,6 @@ pub(super) struct Replica {
     last_published: Option<(SessionId, u64)>,
     heartbeats: EdgeHeartbeats,
     shares: Shares,
-    rules: RuleChooser,
 }
 
 impl Replica {
@@ -125,7 +122,6 @@ impl Replica {
             last_published: None,
             heartbeats: EdgeHeartbeats::default(),
             shares: Shares::default(),
-            rules: RuleChooser::default(),
         }
     }
 
@@ -273,7 +269,6 @@ impl Replica {
             generation,
         });
         self.pending.clear();
-        self.rules = RuleChooser::default();
     }
 
     /// Sets the reason that is reported for a member that does not run.
@@ -414,7 +409,7 @@ impl Replica {
             return self.completed(token, Ok(Some(refusal)));
         }
         let command = match state_machine {
-            Some(state) => self.rules.choose(state, &self.shares, token, command),
+            Some(state) => rules::choose(state, &self.shares, command),
             None => command,
         };
         let input = Input::Propose {
@@ -480,11 +475,7 @@ impl Replica {
         let Some(member) = &self.member else {
             return false;
         };
-        let mut tenancy = self.node.pools().tenancy();
-        // A new leader of the controllers does not always withdraw what the former one announced.
-        let directory = self.node.directory().borrow().clone();
-        let mut relays = directory.nodes.values().filter(|it| it.role == Role::Relay);
-        tenancy.has_classroom_state &= relays.all(|it| CLASSROOM_STATE.is_in(it.features));
+        let tenancy = self.node.pools().tenancy();
         self.shares = Shares::count(member.state_machine(), tenancy);
         let due = match member.is_ready_leader() {
             true => self.shares.shed(member.state_machine()),
@@ -543,7 +534,6 @@ impl Replica {
     }
 
     fn completed(&mut self, token: u64, result: CommandResult) {
-        self.rules.completed(token);
         if let Ok(Some(Answer::Acked { session, n, .. })) = result
             && self.last_published != Some((session, n))
         {

@@ -33,13 +33,13 @@ const CONTROLS: [&str; 7] = [
 ];
 const RESERVED_PREFIXES: [&str; 5] = ["breakout/", "hand/", "poll/", "room/", "stage/"];
 
-/// The most keys that the budgets add to a room. Edges of all releases load 32,768 keys and retained messages.
+/// The most keys that the budgets add to a room. Edges load 32,768 keys and retained messages.
 pub(super) const EXTRA_KEYS: usize =
     STROKE_KEYS + RESERVED_PREFIXES.len() * RESERVED_KEYS + CONTROLS.len();
 
 /// An amount of state.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Usage {
+pub(super) struct Usage {
     pub keys: usize,
     pub bytes: usize,
 }
@@ -79,14 +79,14 @@ pub fn sheet_of(key: &str) -> Option<&str> {
 }
 
 impl Limits {
-    pub(crate) fn of_room(&self) -> Usage {
+    pub(super) fn of_room(&self) -> Usage {
         Usage {
             keys: self.keys,
             bytes: self.state_bytes,
         }
     }
 
-    pub(crate) fn of_member(&self) -> Usage {
+    pub(super) fn of_member(&self) -> Usage {
         Usage {
             keys: self.member_keys,
             bytes: self.member_bytes,

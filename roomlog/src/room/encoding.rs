@@ -53,14 +53,6 @@ impl Room {
         room.trailer = r.rest();
         Ok(room)
     }
-
-    /// Whether the encoding that begins here has more keys than the basic rules allow.
-    pub(crate) fn is_large(limits: &Limits, r: &mut Reader) -> Result<bool, Error> {
-        r.varint("seq")?;
-        r.varint("at")?;
-        Retention::decode(r)?;
-        Ok(r.varint("keys")? > max_keys(limits, Rules::Basic))
-    }
 }
 
 fn max_keys(limits: &Limits, rules: Rules) -> u64 {

@@ -89,11 +89,6 @@ impl KeyedState {
         }
     }
 
-    /// All of the state, and what a member wrote of it.
-    pub fn usage(&self, member: &str) -> (Usage, Usage) {
-        (self.all.total, self.all.of(member))
-    }
-
     /// The memory that the state takes, in bytes.
     pub fn bytes(&self) -> usize {
         self.all.total.bytes

@@ -23,7 +23,6 @@ use longspan_proto::{
     },
 };
 
-pub(crate) use self::budget::Usage;
 pub use self::{budget::sheet_of, erasure::is_placeholder, retention::Retention};
 use self::{
     history::History,
@@ -275,11 +274,6 @@ impl Room {
     pub fn keys_after<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Envelope> {
         let keys = self.keyed_state.iter();
         keys.skip_while(move |message| message.key.as_deref() <= Some(key))
-    }
-
-    /// All of the keyed state, and what a member wrote of it.
-    pub(crate) fn usage(&self, member: &str) -> (Usage, Usage) {
-        self.keyed_state.usage(member)
     }
 
     /// The memory that the retained messages take, in bytes.

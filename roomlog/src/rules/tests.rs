@@ -1,8 +1,10 @@
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use ciborium::{Value, cbor};
 use longspan_proto::{
     control::{Erasure, Tenancy},
-    ids::SessionId,
+    ids::{RoomName, SessionId},
     wire::{
         envelope::Class,
         room::Answer,
@@ -23,42 +25,41 @@ fn room() -> RoomName {
 
 struct Leader {
     state: StateMachine,
-    chooser: RuleChooser,
-    has_classroom_state: bool,
-    /// Whether release 0.7.0 can read the log.
+    /// It applies its commands under the basic rules, as stored logs have them.
     is_basic: bool,
     n: u64,
 }
 
 impl Leader {
-    fn new(has_classroom_state: bool) -> Leader {
+    fn new() -> Leader {
         Leader {
             state: StateMachine::new(Limits::default()),
-            chooser: RuleChooser::default(),
-            has_classroom_state,
-            is_basic: true,
+            is_basic: false,
             n: 0,
+        }
+    }
+
+    fn basic() -> Leader {
+        Leader {
+            is_basic: true,
+            ..Leader::new()
         }
     }
 
     /// Proposes all before it applies any. Returns the refusals.
     fn run(&mut self, commands: impl IntoIterator<Item = Command>) -> Vec<String> {
-        let tenancy = Tenancy {
-            has_classroom_state: self.has_classroom_state,
-            ..Tenancy::default()
+        let shares = Shares::count(&self.state, Tenancy::default());
+        let proposed = |command| match self.is_basic {
+            true => command,
+            false => choose(&self.state, &shares, command),
         };
-        let shares = Shares::count(&self.state, tenancy);
-        let choose = |(token, it)| (token, self.chooser.choose(&self.state, &shares, token, it));
         let mut refusals = Vec::new();
-        for (token, command) in Vec::from_iter((1..).zip(commands).map(choose)) {
-            self.is_basic &= !matches!(command, Command::Classroom(_));
+        for command in Vec::from_iter(commands.into_iter().map(proposed)) {
             let entry = Entry::decode(Entry { at: 1, command }.encode()).unwrap();
             if let Some(Answer::Refused { slug, .. }) = self.state.apply(entry).answer {
                 refusals.push(slug);
             }
-            self.chooser.completed(token);
         }
-        assert!(self.chooser.by_room.is_empty());
         refusals
     }
 
@@ -147,15 +148,15 @@ fn body(value: Result<Value, ciborium::value::Error>) -> Vec<u8> {
 }
 
 #[test]
-fn a_full_room_gets_the_budget_for_strokes_once_all_relays_have_it() {
-    let mut it = Leader::new(false);
+fn a_room_that_is_full_under_the_basic_rules_gets_the_budget_for_strokes() {
+    let mut it = Leader::basic();
     assert_eq!(
         it.fill("li", "board/stroke/1/", 9),
         (2_000, "member_full".into())
     );
-    assert!(!it.set("li", "board/page", vec![1]) && it.is_basic);
+    assert!(!it.set("li", "board/page", vec![1]));
     it.restart();
-    it.has_classroom_state = true;
+    it.is_basic = false;
     assert_eq!(
         it.fill("li", "board/ink/1/", 9),
         (8_000, "room_full".into())
@@ -169,13 +170,13 @@ fn a_full_room_gets_the_budget_for_strokes_once_all_relays_have_it() {
 
 #[test]
 fn a_burst_across_the_general_limit_loses_no_stroke() {
-    let filled = Leader::new(true).fill("li", "board/ink/1/", 16_000);
+    let filled = Leader::new().fill("li", "board/ink/1/", 16_000);
     assert_eq!(filled, ((8 << 20) / 16_181, "room_full".into()));
 }
 
 #[test]
 fn strokes_leave_a_part_of_the_groups_memory() {
-    let mut it = Leader::new(true);
+    let mut it = Leader::new();
     it.state = StateMachine::new(Limits {
         log_bytes: 4 << 20,
         ..Limits::default()
@@ -187,7 +188,7 @@ fn strokes_leave_a_part_of_the_groups_memory() {
 #[test]
 fn a_class_is_controlled_in_a_room_that_is_full_of_keys_or_bytes() {
     for bytes in [1, 2_000] {
-        let mut it = Leader::new(true);
+        let mut it = Leader::new();
         it.fill_everything(bytes);
         for key in [
             "board/page",
@@ -222,8 +223,8 @@ fn a_class_is_controlled_in_a_room_that_is_full_of_keys_or_bytes() {
 }
 
 #[test]
-fn a_large_room_moves_only_under_the_new_rules() {
-    let (mut source, transfer_id) = (Leader::new(true), 1);
+fn a_large_room_moves_only_under_the_classroom_rules() {
+    let (mut source, transfer_id) = (Leader::new(), 1);
     source.fill_everything(1);
     let to = TransferTarget {
         transfer_id,
@@ -237,8 +238,8 @@ fn a_large_room_moves_only_under_the_new_rules() {
         log,
     }]);
     let exported = source.state.export(&room()).unwrap();
-    for has_feature in [false, true] {
-        let (mut target, mut refusals) = (Leader::new(has_feature), Vec::new());
+    for mut target in [Leader::basic(), Leader::new()] {
+        let mut refusals = Vec::new();
         for (index, bytes) in exported.chunks(PART).enumerate() {
             refusals.extend(target.run([Command::Part {
                 room: room(),
@@ -253,28 +254,16 @@ fn a_large_room_moves_only_under_the_new_rules() {
             room: room(),
             transfer_id,
         }]);
-        match has_feature {
-            true => assert!(target.keys() == source.keys()),
-            false => assert_eq!(refusals, ["not_moved"]),
+        match target.is_basic {
+            false => assert!(target.keys() == source.keys()),
+            true => assert_eq!(refusals, ["not_moved"]),
         }
     }
 }
 
 #[test]
-fn an_ordinary_class_leaves_a_log_that_the_previous_release_reads() {
-    let mut it = Leader::new(true);
-    for id in 0..1_500 {
-        assert!(it.set("li", &format!("board/stroke/1/{id}"), vec![1; 300]));
-    }
-    assert!(it.set("li", "stage/anna", vec![1]));
-    it.erase("anna", 2);
-    it.erase("", 2);
-    assert!(it.keys().is_empty() && it.is_basic);
-}
-
-#[test]
 fn an_erasure_removes_every_mention_and_leaves_the_others_muted() {
-    let mut it = Leader::new(false);
+    let mut it = Leader::basic();
     let mute = |except: &[&str]| body(cbor!({"all" => true, "except" => except}));
     for (member, name) in [("anna", "Anna Wu"), ("ben", "Ben Ma")] {
         for prefix in [
@@ -301,10 +290,10 @@ fn an_erasure_removes_every_mention_and_leaves_the_others_muted() {
     it.set("li", "caption/invalid", vec![0x81; 16_000]);
     let before = it.keys();
     it.erase("anna", 2);
-    it.has_classroom_state = true;
+    it.is_basic = false;
     it.erase("anna", 1);
     it.erase("nna", 2);
-    assert!(it.keys() == before && it.is_basic);
+    assert!(it.keys() == before);
 
     it.erase("anna", 2);
     it.restart();

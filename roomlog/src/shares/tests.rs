@@ -19,7 +19,7 @@ struct Group {
 }
 
 impl Group {
-    fn of(tenants: &[&str], can_evict: bool) -> Group {
+    fn of(tenants: &[&str]) -> Group {
         let state = StateMachine::new(Limits {
             log_bytes: LOG_BYTES,
             ..Limits::default()
@@ -29,7 +29,6 @@ impl Group {
             &state,
             Tenancy {
                 tenants,
-                can_evict,
                 ..Tenancy::default()
             },
         );
@@ -41,7 +40,7 @@ impl Group {
     }
 
     fn shared() -> Group {
-        Group::of(&["greedy", "modest"], true)
+        Group::of(&["greedy", "modest"])
     }
 
     /// Returns whether it is accepted. The leader's tick comes after every 100 commands.
@@ -119,7 +118,7 @@ fn rooms_are_left_for_other_tenants_if_there_are_any() {
         let opened = (0..).take_while(|n| group.publish(room("greedy", *n), Class::Log, 1));
         opened.count()
     };
-    let (mut alone, mut group) = (Group::of(&["greedy"], true), Group::shared());
+    let (mut alone, mut group) = (Group::of(&["greedy"]), Group::shared());
     assert_eq!(fill(&mut alone), Limits::default().rooms);
     fill(&mut group);
     assert_eq!(group.percent("rooms per group"), 80);
@@ -157,7 +156,7 @@ fn retained_messages_give_way_only_in_the_largest_tenant() {
 
 // greedy: bytes of journals
 #[test]
-fn journals_are_evicted_from_the_largest_tenant_once_all_members_can() {
+fn journals_are_evicted_from_the_largest_tenant() {
     let mut group = Group::shared();
     // The state machine would remove the largest journal.
     group.join(room("modest", 0), 100);
@@ -166,12 +165,4 @@ fn journals_are_evicted_from_the_largest_tenant_once_all_members_can() {
     }
     assert!(group.state.journal(&room("modest", 0)).is_some());
     assert!((79..=87).contains(&group.percent("bytes of journals")));
-
-    group.shares.tenancy.can_evict = false;
-    for n in 10_000..10_200 {
-        group.join(room("greedy", n), 50);
-    }
-    assert_eq!(group.shares.shed(&group.state), []);
-    group.shares.tenancy.can_evict = true;
-    assert_ne!(group.shares.shed(&group.state), []);
 }

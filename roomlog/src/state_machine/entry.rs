@@ -161,9 +161,9 @@ pub enum Command {
         /// The change.
         change: JournalChange,
     },
-    /// Erase messages, state and journals. Only if all members announce `erasure`: others would halt.
+    /// Erase messages, state and journals.
     Erase(Erasure),
-    /// Apply another command under [`Rules::Classroom`]. Only if all members announce `classroom_state`: others would halt.
+    /// Apply another command under [`Rules::Classroom`].
     Classroom(Box<Command>),
 }
 

@@ -13,7 +13,7 @@ use super::{
 
 /// The first byte.
 const VERSION: u8 = 3;
-/// The version without transfers.
+/// The version without transfers, which is only read.
 const WITHOUT_TRANSFERS: u8 = 2;
 /// The version that also lacks presence and the limits per member.
 const WITHOUT_PRESENCE: u8 = 1;
@@ -25,12 +25,7 @@ impl StateMachine {
     /// Encodes the state.
     pub fn snapshot(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(self.cost / 2);
-        // Members of an earlier version can read a state without transfers.
-        let version = match self.has_transfers() {
-            true => VERSION,
-            false => WITHOUT_TRANSFERS,
-        };
-        out.put_u8(version);
+        out.put_u8(VERSION);
         put_limits(&mut out, &self.limits);
         out.varint(self.time);
         out.varint(self.seq_floor);
@@ -39,17 +34,12 @@ impl StateMachine {
         for (name, entry) in &self.rooms {
             put_room(&mut out, name);
             out.varint(entry.last_used);
-            if version == VERSION {
-                entry.encode_transfer(&mut out);
-            }
+            entry.encode_transfer(&mut out);
             room.clear();
             entry.room.encode(&mut room);
             out.prefixed(&room);
         }
-        if version == VERSION {
-            self.transfers.encode(&mut out);
-        }
-        // Last, where members of an earlier version ignore them.
+        self.transfers.encode(&mut out);
         self.journals.encode(&mut out);
         out.freeze()
     }
@@ -158,4 +148,40 @@ fn get_limits(r: &mut Reader, version: u8) -> Result<Limits, Error> {
         member_keys,
         member_bytes,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use longspan_proto::ids::RoomName;
+
+    use super::*;
+    use crate::state_machine::{Command, Entry};
+
+    #[test]
+    fn a_snapshot_without_transfers_opens() {
+        let name = RoomName {
+            tenant: "north".parse().unwrap(),
+            room: "math".parse().unwrap(),
+        };
+        let mut machine = StateMachine::new(Limits::default());
+        let command = Command::Hold {
+            room: name.clone(),
+            until: 9,
+        };
+        machine.apply(Entry { at: 7, command });
+
+        let mut stored = BytesMut::from(&[WITHOUT_TRANSFERS][..]);
+        put_limits(&mut stored, machine.limits());
+        // The time, the floor of sequence numbers and the number of rooms.
+        stored.put_slice(&[7, 0, 1]);
+        put_room(&mut stored, &name);
+        stored.varint(9);
+        let mut room = BytesMut::new();
+        machine.room(&name).unwrap().encode(&mut room);
+        stored.prefixed(&room);
+
+        let restored = StateMachine::restore(stored.freeze()).unwrap();
+        assert_eq!(restored.snapshot(), machine.snapshot());
+        assert_eq!(restored.snapshot()[0], VERSION);
+    }
 }

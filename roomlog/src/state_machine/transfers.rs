@@ -205,11 +205,6 @@ impl StateMachine {
         )
     }
 
-    pub(super) fn has_transfers(&self) -> bool {
-        let was_transferred = |entry: &RoomEntry| entry.transfer_id > 0;
-        self.rooms.values().any(was_transferred) || !self.transfers.is_empty()
-    }
-
     pub(super) fn close(&mut self, name: &RoomName, to: TransferTarget, log: LogId) {
         let running = self.closed_rooms().count() + self.unconfirmed_transfers().count();
         if to.transfer_id <= self.transfer_id(name)
@@ -373,18 +368,6 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Whether the parts so far are of a room with more keys than the basic rules allow.
-    pub(crate) fn is_receiving_large(&self, name: &RoomName) -> bool {
-        let incoming = self.transfers.incoming.get(name);
-        let Some(IncomingData::Parts { bytes, .. }) = incoming.map(|it| &it.data) else {
-            return false;
-        };
-        // The numbers before the keys take far less.
-        let mut r = Reader::new(bytes.iter().take(256).copied().collect());
-        let log = r.u8("room version").and_then(|_| LogId::decode(&mut r));
-        log.is_ok() && Room::is_large(&self.limits, &mut r).unwrap_or(false)
-    }
-
     /// Decodes what [`StateMachine::export`] encoded.
     fn import(&self, transfer_id: u64, bytes: Bytes, rules: Rules) -> Result<RoomEntry, Error> {
         let mut r = Reader::new(bytes);
@@ -433,10 +416,6 @@ impl StateMachine {
 }
 
 impl Transfers {
-    pub fn is_empty(&self) -> bool {
-        self.transferred.is_empty() && self.cancelled.is_empty() && self.incoming.is_empty()
-    }
-
     /// The memory that incoming rooms take, in bytes.
     pub fn cost(&self) -> usize {
         self.incoming

@@ -23,7 +23,7 @@ const ROUNDS: u32 = 8;
 /// More loss brings more FEC in steps, which can predict less lateness. A link is no better than at these lower ratios.
 const LOWER_LOSSES: [f64; 8] = [0.0025, 0.005, 0.01, 0.02, 0.04, 0.08, 0.16, 0.32];
 
-// Fitted to `longspan bench border --sim`, at RTTs of 40 to 240 ms and with 0.3 to 35 % loss.
+// Fitted to `longspan-bench border --sim`, at RTTs of 40 to 240 ms and with 0.3 to 35 % loss.
 /// Small symbols share packets, so only this share of their parity is lost independently.
 const SMALL_PARITY_APART: f64 = 2.0 / 3.0;
 /// An answer fails at least this often, relative to the loss ratio: reports are lost too.

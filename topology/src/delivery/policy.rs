@@ -33,7 +33,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(80);
 /// The same where much is lost: longer blocks need less parity.
 const LONG_WAIT: Duration = Duration::from_millis(180);
 /// The accepted share of blocks that fail: of audio and messages, and of video where little and where much is lost. These
-/// and the shares of parity in [`protect`] gave the most frames on time for their bytes in `longspan bench border --sim`.
+/// and the shares of parity in [`protect`] gave the most frames on time for their bytes in `longspan-bench border --sim`.
 const SMALL_RISK: f64 = 0.0003;
 const VIDEO_RISK: (f64, f64) = (0.003, 0.01);
 /// Parity for each record of audio or messages, at most.

@@ -236,7 +236,7 @@ fn the_table_of_a_large_backbone_stays_small() {
 }
 
 #[test]
-fn extra_paths_are_invisible_to_older_nodes_and_end_with_an_older_controller() {
+fn extra_paths_have_their_own_field_and_end_when_their_numbers_are_left_out() {
     let plain = table(2, "b", &["b: b 20"]);
     let mut priced = table(3, "b", &["b: b 20"]);
     priced
@@ -254,11 +254,11 @@ fn extra_paths_are_invisible_to_older_nodes_and_end_with_an_older_controller() {
     assert!(unchanged.extra.is_empty());
     assert_eq!(decode(&unchanged, &priced).as_ref(), Ok(&priced));
 
-    let of_older = control::Table {
+    let unnumbered = control::Table {
         extra_numbers: Vec::new(),
         ..unchanged
     };
-    assert!(decode(&of_older, &priced).unwrap().classes.is_empty());
+    assert!(decode(&unnumbered, &priced).unwrap().classes.is_empty());
     let ended = encode_change(&priced, &plain);
     assert!(ended.classes_gone.is_empty());
     assert_eq!(decode(&ended, &priced), Ok(plain));

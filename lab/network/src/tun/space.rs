@@ -98,7 +98,7 @@ pub fn init(mut inner: Command) -> Result<u8, Error> {
     let parent = env::var(OUTER).ok();
     if std::process::id() != 1 || parent.is_none() || parent != parent_outside() {
         return Err(Error::Missing(
-            "this command is internal to longspan lab; do not run it directly".to_owned(),
+            "this command is internal to longspan-bench lab; do not run it directly".to_owned(),
         ));
     }
     let none: Option<&str> = None;

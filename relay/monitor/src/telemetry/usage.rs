@@ -2,6 +2,7 @@
 
 use std::{fs, io, path::PathBuf, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use longspan_clock::unix_ms;
 use longspan_files::{Readers, replace};
 use longspan_proto::control::{answer::Reply, query::Request};
@@ -58,16 +59,18 @@ impl Usage {
     }
 
     /// Answers the controller and writes the file; for the last time after `stop`.
-    pub async fn run(self: Arc<Self>, node: Handle, stop: CancellationToken) {
-        let too_late = async {
-            stop.cancelled().await;
-            sleep(FLUSH).await;
-        };
-        tokio::select! {
-            () = self.answer(node) => {}
-            () = self.keep_file(&stop) => {}
-            () = too_late => {}
-        }
+    pub fn run(self: Arc<Self>, node: Handle, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let too_late = async {
+                stop.cancelled().await;
+                sleep(FLUSH).await;
+            };
+            tokio::select! {
+                () = self.answer(node) => {}
+                () = self.keep_file(&stop) => {}
+                () = too_late => {}
+            }
+        })
     }
 
     async fn answer(&self, node: Handle) {
