@@ -45,7 +45,7 @@ class Entry:
 
 
 def bench(arguments: str, *figures: str) -> Case:
-    return Case(f"longspan bench {arguments} -o json", list(figures))
+    return Case(f"longspan-bench {arguments} -o json", list(figures))
 
 
 def calls(*profiles: str) -> dict[str, Case]:
@@ -76,7 +76,7 @@ def edge_lost(options: str, *times: str) -> Case:
 
 def meeting(load: str, variants: dict[str, str], *more: str) -> dict[str, Case]:
     figures = ["servers.classes_per_core", "servers.rss_bytes_per_class", "latency_ms.p99", "mbps_to_users_per_class", "lost"]
-    command = f"dev/isolated longspan bench meeting {load} --settle 7 --seconds 6"
+    command = f"dev/isolated longspan-bench meeting {load} --settle 7 --seconds 6"
     return {name: Case(f"{command}{options} -o json", [*figures, *more]) for name, options in variants.items()}
 
 

@@ -77,6 +77,8 @@ def number_at(value: Any, path: str) -> float | None:
 def resolve(word: str) -> str:
     if word == "longspan":
         return os.environ["LONGSPAN"]
+    if word == "longspan-bench":
+        return str(Path(os.environ["LONGSPAN"]).with_name(word))
     return str(ROOT / word) if word.startswith(("dev/", "tests/")) else word
 
 

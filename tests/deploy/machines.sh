@@ -31,7 +31,7 @@ boot() {
     # volatile: nothing is synced to the disk, which packages and etcd would wait for most of the time.
     mount -t overlay "$name" -o "volatile,lowerdir=$TEMPLATE,upperdir=$files/upper,workdir=$files/work" "$files/root"
     # shellcheck disable=SC2016 # for the inner shell
-    longspan lab exec "$name" -- sh -c 'echo $$ | tee "$0/pid" >"$1/cgroup.procs"; shift; exec "$@"' \
+    longspan-bench lab exec "$name" -- sh -c 'echo $$ | tee "$0/pid" >"$1/cgroup.procs"; shift; exec "$@"' \
       "$files" "/sys/fs/cgroup$CGROUP/$name" \
       systemd-nspawn --quiet --register=no --keep-unit --boot --directory="$files/root" --hostname="$name" \
       --network-namespace-path=/proc/self/ns/net --capability=CAP_NET_ADMIN --resolv-conf=off --timezone=off \

@@ -2,6 +2,7 @@
 
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 
 export const SERVER = "10.77.0.1";
 const ADDRESSES = { teacher: "10.77.0.2", student: "10.77.0.3" };
@@ -37,10 +38,10 @@ export function readTrace(file) {
 // Without the variable, other `lab` commands address the nodes of `longspan up`.
 const { LONGSPAN_BIN, LONGSPAN_LAB_SOCKET } = process.env;
 delete process.env.LONGSPAN_LAB_SOCKET;
-const LAB = ["env", `LONGSPAN_LAB_SOCKET=${LONGSPAN_LAB_SOCKET}`, LONGSPAN_BIN, "lab"];
+const lab = (program) => ["env", `LONGSPAN_LAB_SOCKET=${LONGSPAN_LAB_SOCKET}`, program, "lab"];
 
 /** The command that runs another one on a host. */
-export const on = (host) => [...LAB, "exec", host, "--"];
+export const on = (host) => [...lab(join(dirname(LONGSPAN_BIN), "longspan-bench")), "exec", host, "--"];
 const run = ([program, ...args], input) => execFileSync(program, args, { input, stdio: "pipe" });
 const ip = (host, commands) => run([...on(host), "ip", "-batch", "-"], `${commands.join("\n")}\n`);
 const nft = (host, rules) => run([...on(host), "nft", "-f", "-"], `${rules}\n`);
@@ -53,7 +54,7 @@ export const linkOptions = ({ rtt = DEFAULT_RTT_MS, loss, burst = 1 }) => ["--de
 export const setDirectBorder = (border) => degrade("student", { ...border, rtt: border.rtt + 2 * DEFAULT_RTT_MS, peer: "teacher" });
 
 function degrade(host, { peer = "server", ...link }, kbps, ...more) {
-  run([...LAB, "link", "degrade", peer, host, ...more, ...linkOptions(link), ...(kbps ? ["--rate", String(kbps / 1_000)] : [])]);
+  run([...lab(LONGSPAN_BIN), "link", "degrade", peer, host, ...more, ...linkOptions(link), ...(kbps ? ["--rate", String(kbps / 1_000)] : [])]);
 }
 
 /** Browsers gather ICE candidates only on the interface of the default route. */

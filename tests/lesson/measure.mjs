@@ -9,7 +9,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backbone, within } from "../../web/client/test/backbone.mjs";
-import { BROWSER_HOST } from "../../web/client/test/browser-host.mjs";
 import { Page } from "../../web/client/test/chromium.mjs";
 import { click, is, run } from "../../web/client/test/classroom-page.mjs";
 import { caption, choose, drag, fromBase64, output, printSlides, publish, resize } from "../../web/client/test/lesson-kit.mjs";
@@ -53,7 +52,7 @@ test("slides", async (t) => {
   await click(anna, "#unmute");
   await is(anna, "she hears both", "hears('ms-li') && hears('guest')");
   const env = { ...process.env, LONGSPAN_LAB_SOCKET: process.env.LONGSPAN_TEST_BROWSER_LAB };
-  execFileSync(BROWSER_HOST.wrapper[2], ["lab", "link", "degrade", "server", "browser", "--delay", "80ms", "--rate", "0.15"], { env });
+  execFileSync(process.env.LONGSPAN_BIN, ["lab", "link", "degrade", "server", "browser", "--delay", "80ms", "--rate", "0.15"], { env });
   await sleep(30_000);
   await run(anna, `window.heard = []; setInterval(() => heard.push(["ms-li", "guest"].map((stream) => {
     const video = $(".tile[data-stream=" + stream + "] video.front"); return hears(stream) && video.readyState > 2; })), 100)`);

@@ -52,13 +52,7 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         Via::Flv => players(Protocol::Flv).await,
         Via::Hls => players(Protocol::Hls).await,
         Via::Relay => via_relay(args).await,
-        Via::Whep => {
-            let binary = args.viewers.binary.clone();
-            webrtc::run(ServerKind::Edge { binary }, args.subscribers, &args.load).await
-        }
-        #[cfg(not(feature = "peers"))]
-        Via::Janus => Err(crate::missing_feature("--via janus", "peers")),
-        #[cfg(feature = "peers")]
+        Via::Whep => webrtc::run(ServerKind::Edge, args.subscribers, &args.load).await,
         Via::Janus => {
             let threads = args.threads;
             webrtc::run(ServerKind::Janus { threads }, args.subscribers, &args.load).await

@@ -16,6 +16,7 @@ use longspan_proto::{
 use longspan_relay::{
     forward::LocalEvent,
     node::{Handle, Publisher, Subscription},
+    repair,
 };
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -23,7 +24,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use crate::{
     cost::{Cost, Meter},
     frames::{self, Shape, Stamp},
-    node_spec::{ORIGIN, Tuning},
+    node_spec::ORIGIN,
     relay_chain::RelayChain,
     report::Distribution,
 };
@@ -164,7 +165,7 @@ pub struct Received {
 
 /// Publishes at the first relay of a new chain, and measures what subscribers at the last one receive.
 pub async fn measure(regions: &[Region], subscribers: u32, load: &Load) -> Outcome<Received> {
-    let relays = RelayChain::start(regions, None, Tuning::default()).await?;
+    let relays = RelayChain::start(regions, None, repair::Config::default()).await?;
     let origin = relays.origin().await?;
     let empty = relays.usage()?;
     eprintln!("connecting {subscribers} subscribers");

@@ -1,6 +1,6 @@
 //! A backbone on loopback in a temporary directory, and what benches read from its processes.
 
-use std::{net::SocketAddr, ops::Deref, path::Path, sync::Arc, time::Duration};
+use std::{net::SocketAddr, ops::Deref, time::Duration};
 
 use hyper::Method;
 use longspan_command::{
@@ -24,8 +24,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{
+    binary,
     etcd::{self, Etcd},
-    fake_clock::FakeClock,
     regions,
     usage::Usage,
     viewers::{Server, TLS_NAME},
@@ -55,14 +55,6 @@ pub struct Config<'a> {
     pub is_secure: bool,
     /// The first edge also listens with TLS.
     pub edge_tls: bool,
-    /// Keys and values for the configuration of each relay and edge.
-    pub settings: &'a [(&'a str, &'a str)],
-    /// Another build of this program for controllers and nodes.
-    pub binary: Option<&'a Path>,
-    /// Their wall clock, instead of the real one.
-    pub clock: Option<Arc<FakeClock>>,
-    /// The parent of the temporary directory.
-    pub dir: Option<&'a Path>,
 }
 
 impl Default for Config<'_> {
@@ -78,10 +70,6 @@ impl Default for Config<'_> {
             etcd: None,
             is_secure: false,
             edge_tls: false,
-            settings: &[],
-            binary: None,
-            clock: None,
-            dir: None,
         }
     }
 }
@@ -103,8 +91,7 @@ pub struct Loopback {
     pub tls: Option<TlsListeners>,
     /// The members of etcd.
     pub etcd: Vec<Spec>,
-    pub ports: AnyPorts,
-    clock: Option<Arc<FakeClock>>,
+    _ports: AnyPorts,
     _folder: TempDir,
 }
 
@@ -133,11 +120,8 @@ impl Loopback {
 
     /// Writes the files, and starts nothing yet.
     fn create(config: Config<'_>) -> Outcome<Loopback> {
-        let parent = config.dir.map_or_else(std::env::temp_dir, Path::to_owned);
-        let folder = tempfile::tempdir_in(&parent).map_err(|error| {
-            let dir = parent.display();
-            Failure::failed(format!("cannot create a directory in {dir}: {error}"))
-        })?;
+        let binary = binary::find()?;
+        let folder = tempfile::tempdir().map_err(Failure::failed)?;
         let (matrix, mut ports) = (Matrix::bundled(), AnyPorts::reserve()?);
         let layout = Layout {
             regions: regions(config.regions),
@@ -172,19 +156,9 @@ impl Loopback {
             .unzip();
         let mut backbone = Backbone::create(DataDir::take(folder.path())?, plan, &options)?;
         for spec in &mut backbone.specs {
-            if let Some(binary) = config.binary {
-                spec.program = binary.to_owned();
-            }
-            if let Some(clock) = &config.clock {
-                clock.apply_to(spec);
-            }
+            spec.program.clone_from(&binary);
             if config.has_zones && spec.role == Some(Role::Relay) {
                 spec.set("node.zone", spec.id.clone());
-            }
-            if spec.role != Some(Role::Controller) {
-                for (key, value) in config.settings {
-                    spec.set(key, value);
-                }
             }
         }
         let tls = config.edge_tls.then(|| add_tls(&mut backbone, &mut ports));
@@ -194,8 +168,7 @@ impl Loopback {
             rtmp,
             tls: tls.transpose()?,
             etcd,
-            ports,
-            clock: config.clock,
+            _ports: ports,
             _folder: folder,
         })
     }
@@ -284,14 +257,6 @@ impl Loopback {
     pub fn etcd_usage(&self) -> Outcome<Usage> {
         let members = self.etcd.iter();
         members.map(|member| self.node_usage(&member.id)).sum()
-    }
-}
-
-impl Drop for Loopback {
-    fn drop(&mut self) {
-        if let Some(clock) = &self.clock {
-            clock.clean_up_after(&self.nodes);
-        }
     }
 }
 

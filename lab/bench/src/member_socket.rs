@@ -1,4 +1,4 @@
-//! The WebSocket of a member of a room, with messages as JSON. For thousands of members `room_log` has a lighter one.
+//! The WebSocket of a member of a room, with messages as JSON. For thousands of members `class` has a lighter one.
 
 use futures_util::{SinkExt, StreamExt};
 use hyper::header::{HeaderValue, SEC_WEBSOCKET_PROTOCOL};

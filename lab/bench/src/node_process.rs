@@ -1,7 +1,7 @@
 //! Servers that a bench runs as processes of their own, so that their CPU time and memory can be measured apart from
-//! the load: hidden commands of `longspan bench`, or other programs.
+//! the load: hidden commands of this program, or other programs.
 
-use std::{fs, net::SocketAddr, path::Path};
+use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
 use axum::{Router, http::StatusCode, routing::get};
 use longspan_command::{
@@ -34,7 +34,7 @@ impl Processes {
         })
     }
 
-    /// Starts `longspan bench VERB`, which calls [`read`] and [`serve`], and waits until it listens.
+    /// Starts `longspan-bench VERB`, which calls [`read`] and [`serve`], and waits until it listens.
     pub async fn start(&mut self, name: &str, verb: &str, spec: &impl Serialize) -> Outcome<Child> {
         let admin = self.ports.take()?;
         let file = self.folder.path().join(format!("{name}.json"));
@@ -42,7 +42,7 @@ impl Processes {
         fs::write(&file, text).map_err(Failure::failed)?;
         self.nodes.spawn(Spec {
             role: Some(Role::Relay),
-            args: vec!["bench".into(), verb.into(), "--spec".into(), file.into()],
+            args: vec![verb.into(), "--spec".into(), file.into()],
             ..self.spec(name, admin)?
         })?;
         self.nodes.wait(name, "/healthz").await?;
@@ -50,15 +50,12 @@ impl Processes {
     }
 
     /// Starts another program with the command's arguments, and waits until it accepts TCP connections at `address`.
-    #[cfg(feature = "peers")]
     pub async fn start_peer(
         &self,
         name: &str,
         command: &std::process::Command,
         address: SocketAddr,
     ) -> Outcome<Child> {
-        use std::time::Duration;
-
         const START_TIMEOUT: Duration = Duration::from_secs(10);
         const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -1,4 +1,4 @@
-//! The configuration of a node in a [`relay_chain`](crate::relay_chain). The hidden command `bench node` runs a relay.
+//! The configuration of a node in a [`relay_chain`](crate::relay_chain). The hidden command `node` runs a relay.
 
 use std::{
     net::SocketAddr,
@@ -17,11 +17,11 @@ use longspan_lab::{
 };
 use longspan_proto::{
     ids::{BootId, Net, NodeId, Region, Zone},
+    version,
     wire::Role,
 };
 use longspan_relay::{
     node::{Config, Directory, Fixed, Handle, Node, NodeInfo},
-    quic::transport,
     repair, tls,
 };
 use longspan_topology::routes::{Hop, Path as RoutePath, Routes};
@@ -56,40 +56,8 @@ pub struct Chain {
     pub has_second_path: bool,
     /// The file of the emulated network. With one, relays print link statistics every [`REPORT_INTERVAL`].
     pub world: Option<PathBuf>,
-    pub tuning: Tuning,
-}
-
-/// How the nodes forward.
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub struct Tuning {
-    pub controller: Controller,
     /// How the first relay sends over lossy links.
     pub repair: repair::Config,
-    pub sizing: Option<Sizing>,
-}
-
-/// The threads and links of a node under heavy load.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct Sizing {
-    pub threads: usize,
-    /// In bit/s.
-    pub link_capacity: u64,
-}
-
-/// A congestion controller by name.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Controller {
-    /// Longspan's congestion controller
-    #[default]
-    Ours,
-    /// quinn's Cubic
-    Cubic,
-    /// quinn's NewReno
-    #[value(name = "newreno")]
-    NewReno,
-    /// quinn's BBR (experimental)
-    Bbr,
 }
 
 /// Names count from 1.
@@ -113,24 +81,14 @@ impl Spec {
             cert: self.cert_pem.clone(),
             key: self.key_pem.clone(),
         };
-        let (region, tuning) = (self.chain.relays[self.at].0.clone(), self.chain.tuning);
+        let region = self.chain.relays[self.at].0.clone();
         let mut config = Config::new(self.node.clone(), role, region, self.listen, identity);
         config.fixed = Some(self.fixed());
         if !self.is_relay() {
             config.threads = 0;
         } else if self.at == 0 {
-            config.repair = tuning.repair;
+            config.repair = self.chain.repair;
         }
-        if let Some(sizing) = tuning.sizing {
-            config.threads = sizing.threads;
-            config.transport.link_capacity = sizing.link_capacity;
-        }
-        config.transport.controller = match tuning.controller {
-            Controller::Ours => transport::Controller::Ours,
-            Controller::Cubic => transport::Controller::Cubic,
-            Controller::NewReno => transport::Controller::NewReno,
-            Controller::Bbr => transport::Controller::Bbr,
-        };
         config
     }
 
@@ -213,8 +171,7 @@ fn node_info(id: NodeId, role: Role, region: &Region) -> NodeInfo {
         http_url: String::new(),
         rtmp_url: String::new(),
         admin_url: String::new(),
-        version: String::new(),
-        features: 0,
+        version: version::RELEASE.into(),
         attached: Vec::new(),
         draining: false,
         cordoned: false,
@@ -223,7 +180,6 @@ fn node_info(id: NodeId, role: Role, region: &Region) -> NodeInfo {
 }
 
 /// Runs the relay of a file. It is ready once all its neighbours are connected.
-#[tokio::main]
 pub async fn run(path: &Path) -> Outcome {
     let (admin, spec) = node_process::read::<Spec>(path)?;
     let live = spec.chain.world.as_deref().map(LiveWorld::open).transpose();

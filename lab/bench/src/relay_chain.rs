@@ -13,17 +13,18 @@ use longspan_lab::{
     world::{Everywhere, LiveWorld, Placement, World},
 };
 use longspan_proto::ids::{NodeId, Region};
+use longspan_relay::repair;
 use serde_json::Value;
 
 use crate::{
     embedded_edge::Edge,
     node_process::Processes,
-    node_spec::{Chain, ORIGIN, Spec, Tuning, relay_name},
+    node_spec::{Chain, ORIGIN, Spec, relay_name},
     usage::Usage,
     wait,
 };
 
-pub const ANY_PORT: SocketAddr = SocketAddr::new(LOOPBACK, 0);
+const ANY_PORT: SocketAddr = SocketAddr::new(LOOPBACK, 0);
 /// Time limit until an edge is attached.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -59,7 +60,7 @@ impl RelayChain {
     pub async fn start(
         regions: &[Region],
         emulation: Option<Emulation>,
-        tuning: Tuning,
+        repair: repair::Config,
     ) -> Outcome<RelayChain> {
         let mut processes = Processes::new()?;
         let ports = &mut processes.ports;
@@ -72,7 +73,7 @@ impl RelayChain {
                 .as_ref()
                 .is_some_and(|network| network.second_path.is_some()),
             world: None,
-            tuning,
+            repair,
         };
         let last = regions.len() - 1 - usize::from(chain.has_second_path);
         let [origin, viewer] = [ORIGIN, "viewer"].map(|name| NodeId::new(name).expect("a name"));

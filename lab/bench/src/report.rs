@@ -3,7 +3,6 @@
 use std::{sync::OnceLock, time::Duration};
 
 use hdrhistogram::Histogram;
-use longspan_command::{Format, Outcome, output};
 use serde_json::{Value, json};
 
 /// A distribution in ms, recorded in µs.
@@ -77,24 +76,6 @@ pub fn merge(mut figures: Value, more: Value) -> Value {
         figures.extend(more);
     }
     figures
-}
-
-/// Prints a table of `rows`, and then the report without the `omitted` keys. JSON has only the whole report.
-pub fn print_with_table(
-    report: &Value,
-    format: Format,
-    rows: &[Value],
-    columns: &[(&'static str, &'static str)],
-    omitted: &[&str],
-) -> Outcome {
-    if format == Format::Json {
-        return output::json(report);
-    }
-    output::list(format, rows, columns)?;
-    output::print("\n")?;
-    let mut rest = report.as_object().cloned().unwrap_or_default();
-    rest.retain(|key, _| !omitted.contains(&key.as_str()));
-    output::object(format, &rest.into())
 }
 
 /// An exact quantile. NaN without values.

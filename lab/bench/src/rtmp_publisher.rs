@@ -25,8 +25,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const FILLER: u8 = 12;
 /// The `AVCPacketType` of a frame (FLV §E.4.3.1).
 const NAL_UNITS: u8 = 1;
-/// The `AACPacketType` of a frame (FLV §E.4.2.1).
-const AAC_RAW: u8 = 1;
 
 /// The published media, the same as in `longspan up`: 25 frames a second and AAC, 94 kbit/s in all.
 pub const LESSON: &[u8] = include_bytes!("../../sample/sample-lesson.flv");
@@ -37,7 +35,6 @@ pub struct Publisher {
     lesson: flv::Loop,
     /// Bytes of filler data in each video frame.
     filler: Option<usize>,
-    stamps_audio: bool,
 }
 
 impl Publisher {
@@ -55,7 +52,6 @@ impl Publisher {
             connection: connection.map_err(Failure::failed)?,
             lesson: flv::Loop::new(LESSON, None).map_err(Failure::failed)?,
             filler: None,
-            stamps_audio: false,
         })
     }
 
@@ -75,11 +71,6 @@ impl Publisher {
         let bytes = (missing / frames.max(1) as f64) as usize;
         self.filler = Some(bytes.saturating_sub(Stamp::SIZE));
         Ok(())
-    }
-
-    /// Also ends each audio frame with a [`Stamp`], whose number is that of the next video frame.
-    pub fn stamp_audio(&mut self) {
-        self.stamps_audio = true;
     }
 
     /// Publishes after `delay` on a thread of its own, like an encoder's process. The timers of a shared runtime would
@@ -123,10 +114,6 @@ impl Publisher {
                     tag.body = padded(&tag.body, filler, number);
                     number += 1;
                 }
-            } else if self.stamps_audio && !is_video && tag.body.get(1) == Some(&AAC_RAW) {
-                let (mut body, sent_us) = (tag.body.to_vec(), unix_micros());
-                Stamp { number, sent_us }.write(&mut body);
-                tag.body = body.into();
             }
             let sent = self.connection.send(tag.tag_type, tag.timestamp, tag.body);
             sent.await.map_err(Failure::failed)?;

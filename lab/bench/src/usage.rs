@@ -1,6 +1,6 @@
 //! CPU time and memory of a process, from `/proc/PID/stat` and `status` (proc(5)).
 
-use std::{collections::BTreeMap, fs, iter::Sum};
+use std::{fs, iter::Sum};
 
 use longspan_command::{Failure, Outcome, local::child::Child};
 
@@ -56,21 +56,6 @@ impl Sum for Usage {
             rss_bytes: sum.rss_bytes + usage.rss_bytes,
         })
     }
-}
-
-/// CPU time of the process's threads in µs, by name (`schedstat`, which counts ns). Threads of one name are added up.
-pub fn cpu_us_by_thread(pid: u32) -> BTreeMap<String, u64> {
-    let mut threads = BTreeMap::new();
-    let tasks = fs::read_dir(format!("/proc/{pid}/task"));
-    for task in tasks.into_iter().flatten().flatten() {
-        let read = |file| fs::read_to_string(task.path().join(file)).unwrap_or_default();
-        let ns = read("schedstat")
-            .split(' ')
-            .next()
-            .and_then(|ns| ns.parse::<u64>().ok());
-        *threads.entry(read("comm").trim().to_owned()).or_default() += ns.unwrap_or(0) / 1_000;
-    }
-    threads
 }
 
 #[cfg(test)]

@@ -13,12 +13,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-#[cfg(feature = "peers")]
-use crate::peer_server::{Peer, PeerServer};
 use crate::{
     cost::Meter,
     frames,
     loopback::{Config, Loopback},
+    peer_server::{Peer, PeerServer},
     report::{self, Distribution},
     rtmp_publisher::{LESSON, Publisher},
     usage::Usage,
@@ -67,9 +66,6 @@ pub struct Args {
     /// Another RTMP server in place of the edge
     #[arg(long, hide = true, value_enum)]
     peer: Option<PeerName>,
-    /// Another build of longspan for the nodes
-    #[arg(long, hide = true)]
-    pub binary: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -219,7 +215,6 @@ async fn unless_ended<T>(
 enum Host {
     /// With the number of relays between publishers and viewers.
     Edge(Box<Loopback>, usize),
-    #[cfg(feature = "peers")]
     Peer(Box<PeerServer>),
 }
 
@@ -234,7 +229,6 @@ impl Host {
         }
         let mut config = Config {
             edge_tls: args.tls,
-            binary: args.binary.as_deref(),
             ..Config::default()
         };
         let relays = args.relays.unwrap_or(0) as usize;
@@ -252,12 +246,6 @@ impl Host {
         Ok((Host::Edge(Box::new(backbone), relays), ingest, server))
     }
 
-    #[cfg(not(feature = "peers"))]
-    async fn start_peer(_: PeerName, _: bool) -> Outcome<(Host, String, Server)> {
-        Err(crate::missing_feature("--peer", "peers"))
-    }
-
-    #[cfg(feature = "peers")]
     async fn start_peer(name: PeerName, tls: bool) -> Outcome<(Host, String, Server)> {
         let peer = match name {
             PeerName::Nginx => PeerServer::start(Peer::Nginx).await?,
@@ -275,7 +263,6 @@ impl Host {
     async fn set_mode(&self, room: &str, mode: &str) -> Outcome {
         match self {
             Host::Edge(backbone, _) => backbone.set_mode(room, mode).await,
-            #[cfg(feature = "peers")]
             Host::Peer(_) => Ok(()),
         }
     }
@@ -296,7 +283,6 @@ impl Host {
                 }
                 Ok(path)
             }
-            #[cfg(feature = "peers")]
             Host::Peer(peer) => Ok(vec![("peer", peer.usage()?)]),
         }
     }

@@ -13,7 +13,7 @@ use longspan_tests::{eventually_blocking, process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::kit::command::{binary, longspan};
+use crate::kit::{bench, command};
 
 /// A lab's folder and what is called in it.
 struct Folder(TempDir);
@@ -27,20 +27,21 @@ impl Folder {
         self.0.path()
     }
 
-    /// `longspan …` with this data directory, by `wrapper` (as a user without rights, say).
+    /// `longspan-bench …` with this data directory, by `wrapper` (as a user without rights, say).
     fn command(&self, wrapper: &[&str], args: &[&str]) -> Command {
         let mut command = match wrapper {
-            [] => Command::new(binary()),
+            [] => Command::new(bench::binary()),
             [program, args @ ..] => {
                 let mut command = Command::new(program);
-                command.args(args).arg(binary());
+                command.args(args).arg(bench::binary());
                 command
             }
         };
         command
             .args(args)
             .env("LONGSPAN_DATA_DIR", self.path())
-            .env("LONGSPAN", binary())
+            .env("LONGSPAN", command::binary())
+            .env("BENCH", bench::binary())
             .env("FOLDER", self.path());
         command
     }
@@ -134,7 +135,7 @@ fn whoever_has_no_rights_gets_a_user_namespace_or_the_reason() {
     let output = folder.script(
         wrapper,
         &world,
-        "ip -brief address; \"$LONGSPAN\" lab exec hk -- ip -brief address; cat /proc/self/uid_map",
+        "ip -brief address; \"$BENCH\" lab exec hk -- ip -brief address; cat /proc/self/uid_map",
     );
     if may.status.success() {
         let out = fine(&output);
@@ -212,9 +213,9 @@ fn the_command_line_says_what_it_ends_with_and_refuses_what_cannot_be() {
     assert_eq!(output.status.code(), Some(128 + 9));
     // One lab in another, with a folder of its own.
     let nested = r#"
-"$LONGSPAN" lab run --data-dir "$FOLDER/nested" --regions sg,hk --on hk -- \
-  sh -c 'ip -brief address; "$LONGSPAN" lab exec sg -- ip -brief address'
-"$LONGSPAN" lab exec hk -- ip -brief address"#;
+"$BENCH" lab run --data-dir "$FOLDER/nested" --regions sg,hk --on hk -- \
+  sh -c 'ip -brief address; "$BENCH" lab exec sg -- ip -brief address'
+"$BENCH" lab exec hk -- ip -brief address"#;
     let out = fine(&folder.script(&[], &["--regions", "hk"], nested));
     let seen = ["10.77.0.2/24", "10.77.0.1/24", "10.77.0.1/24"];
     let lines: Vec<&str> = out.lines().filter(|line| line.contains("wan0")).collect();
@@ -239,7 +240,7 @@ fn the_command_line_says_what_it_ends_with_and_refuses_what_cannot_be() {
         assert_eq!(output.status.code(), Some(2), "{err}");
         assert!(err.contains(wanted), "{err}");
     }
-    let output = longspan(&["lab", "exec", "hk", "--data-dir"])
+    let output = bench::command(&["lab", "exec", "hk", "--data-dir"])
         .arg(folder.path())
         .args(["--", "true"])
         .output()
@@ -247,30 +248,6 @@ fn the_command_line_says_what_it_ends_with_and_refuses_what_cannot_be() {
     let err = text(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{err}");
     assert!(err.contains("no lab is running"), "{err}");
-}
-
-#[test]
-fn a_schedule_changes_the_world_while_a_command_runs() {
-    let folder = Folder::new();
-    let file = folder.path().join("schedule.toml");
-    fs::write(
-        &file,
-        "[[step]]\nat_ms = 100\nfrom = 'hk'\nto = 'sg'\none_way = true\naction = { profile = 'brownout' }\n",
-    )
-    .expect("written");
-    let world = [
-        "--regions",
-        "hk,sg",
-        "--schedule",
-        file.to_str().expect("a path"),
-    ];
-    let script = r#"
-for _ in $(seq 300); do
-  "$LONGSPAN" lab link ls -o json | grep -q '"extra_delay_ms": 80' && exit 0
-  sleep 0.05
-done
-exit 1"#;
-    fine(&folder.script(&[], &world, script));
 }
 
 /// A lab that is told to stay, with a program in it.
@@ -292,7 +269,9 @@ impl Staying {
             "lab", "node", "start", "idle", "--on", "sg", "--", "sleep", "86399",
         ];
         eventually_blocking("the lab starts a node", || {
-            let (code, _, errors) = process::run(&mut staying.folder.command(&[], &start));
+            let mut start = command::longspan(&start);
+            let (code, _, errors) =
+                process::run(start.env("LONGSPAN_DATA_DIR", staying.folder.path()));
             if staying.outer.try_wait().expect("a child").is_some() {
                 let log = std::io::read_to_string(staying.outer.stderr.take().expect("piped"));
                 panic!("{}{errors}", log.expect("text"));
@@ -323,78 +302,6 @@ impl Drop for Staying {
     }
 }
 
-/// Network namespaces that processes and their threads are in, apart from our own.
-fn namespaces() -> Vec<String> {
-    let own = fs::read_link("/proc/self/ns/net").expect("our own");
-    let mut found = Vec::new();
-    let processes = fs::read_dir("/proc").expect("/proc").flatten();
-    for tasks in processes.filter_map(|process| fs::read_dir(process.path().join("task")).ok()) {
-        let links = tasks
-            .flatten()
-            .map(|task| fs::read_link(task.path().join("ns/net")));
-        found.extend(links.flatten().filter(|link| *link != own));
-    }
-    found.sort();
-    found.dedup();
-    found
-        .iter()
-        .map(|link| link.display().to_string())
-        .collect()
-}
-
-/// Whether a process has this command line.
-fn runs(marker: &str) -> bool {
-    let processes = fs::read_dir("/proc").expect("/proc").flatten();
-    let lines = processes.filter_map(|process| fs::read(process.path().join("cmdline")).ok());
-    lines
-        .map(|line| text(&line).replace('\0', " "))
-        .any(|line| line.starts_with(marker))
-}
-
-#[test]
-fn whichever_process_of_a_lab_is_killed_nothing_of_it_is_left() {
-    for victim in 0..3 {
-        let mut staying = Staying::start();
-        // Of this lab alone: another test's may run beside it.
-        let chain = staying.chain();
-        let of_lab: Vec<String> = fs::read_dir(format!("/proc/{}/task", chain[2]))
-            .expect("threads")
-            .flatten()
-            .filter_map(|task| fs::read_link(task.path().join("ns/net")).ok())
-            .map(|link| link.display().to_string())
-            .collect();
-        assert!(
-            of_lab
-                .iter()
-                .all(|namespace| namespaces().contains(namespace))
-        );
-        let exec = ["lab", "exec", "hk", "--", "sleep", "86398"];
-        let mut guest = staying.folder.command(&[], &exec).spawn().expect("it runs");
-        eventually_blocking("the guest runs", || runs("sleep 86398"));
-        process::signal(chain[victim], "KILL");
-        let left = |guest: &mut Child| {
-            let mut left: Vec<String> = namespaces();
-            left.retain(|namespace| of_lab.contains(namespace));
-            left.extend(chain[1..].iter().map(ToString::to_string).filter(|pid| {
-                // A zombie of ours has no memory any more.
-                fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty())
-            }));
-            if guest.try_wait().expect("a child").is_none() {
-                left.push("a program that was started from outside".to_owned());
-            }
-            left
-        };
-        eventually_blocking(&format!("all end with victim {victim}"), || {
-            let left = left(&mut guest);
-            left.is_empty().then_some(()).ok_or(format!("{left:?}"))
-        });
-        let _ = staying.outer.wait();
-        // The folder is free for the next one.
-        let output = staying.folder.script(&[], &["--regions", "hk"], "true");
-        fine(&output);
-    }
-}
-
 #[test]
 fn only_one_lab_at_a_time_has_a_folder_and_only_its_user_reaches_it() {
     let mut staying = Staying::start();
@@ -416,34 +323,135 @@ fn only_one_lab_at_a_time_has_a_folder_and_only_its_user_reaches_it() {
     assert!(!folder.join("lab.sock").exists());
 }
 
-/// Not the times, which are the machine's: what chance and order decide has to be as it was told,
-/// and nothing may arrive before its time.
-#[test]
-fn the_model_holds_end_to_end() {
-    let folder = Folder::new();
-    let output = folder
-        .command(&[], &["lab", "selftest", "--short", "-o", "json"])
-        .output()
-        .expect("it runs");
-    let report: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|error| panic!("{error}: {}", text(&output.stderr)));
-    let checks = report["checks"].as_array().expect("checks");
-    let number = |check: &Value, key: &str| check[key].as_f64().expect("a number");
-    let mut seen = 0;
-    for check in checks {
-        match check["unit"].as_str().expect("a unit") {
-            "ms" => {
-                let earliest = number(check, "set") - number(check, "tolerance");
-                assert!(number(check, "measured") >= earliest, "{check}");
-            }
-            "Mbit/s" => assert!(number(check, "measured") > 0.0, "{check}"),
-            _ => {
-                seen += 1;
-                assert_eq!(check["ok"], true, "{check}");
-            }
+mod soak {
+    use super::*;
+
+    #[test]
+    fn a_schedule_changes_the_world_while_a_command_runs() {
+        let folder = Folder::new();
+        let file = folder.path().join("schedule.toml");
+        fs::write(
+        &file,
+        "[[step]]\nat_ms = 100\nfrom = 'hk'\nto = 'sg'\none_way = true\naction = { profile = 'brownout' }\n",
+    )
+    .expect("written");
+        let world = [
+            "--regions",
+            "hk,sg",
+            "--schedule",
+            file.to_str().expect("a path"),
+        ];
+        let script = r#"
+for _ in $(seq 300); do
+  "$LONGSPAN" lab link ls -o json | grep -q '"extra_delay_ms": 80' && exit 0
+  sleep 0.05
+done
+exit 1"#;
+        fine(&folder.script(&[], &world, script));
+    }
+
+    /// Network namespaces that processes and their threads are in, apart from our own.
+    fn namespaces() -> Vec<String> {
+        let own = fs::read_link("/proc/self/ns/net").expect("our own");
+        let mut found = Vec::new();
+        let processes = fs::read_dir("/proc").expect("/proc").flatten();
+        for tasks in processes.filter_map(|process| fs::read_dir(process.path().join("task")).ok())
+        {
+            let links = tasks
+                .flatten()
+                .map(|task| fs::read_link(task.path().join("ns/net")));
+            found.extend(links.flatten().filter(|link| *link != own));
+        }
+        found.sort();
+        found.dedup();
+        found
+            .iter()
+            .map(|link| link.display().to_string())
+            .collect()
+    }
+
+    /// Whether a process has this command line.
+    fn runs(marker: &str) -> bool {
+        let processes = fs::read_dir("/proc").expect("/proc").flatten();
+        let lines = processes.filter_map(|process| fs::read(process.path().join("cmdline")).ok());
+        lines
+            .map(|line| text(&line).replace('\0', " "))
+            .any(|line| line.starts_with(marker))
+    }
+
+    #[test]
+    fn whichever_process_of_a_lab_is_killed_nothing_of_it_is_left() {
+        for victim in 0..3 {
+            let mut staying = Staying::start();
+            // Of this lab alone: another test's may run beside it.
+            let chain = staying.chain();
+            let of_lab: Vec<String> = fs::read_dir(format!("/proc/{}/task", chain[2]))
+                .expect("threads")
+                .flatten()
+                .filter_map(|task| fs::read_link(task.path().join("ns/net")).ok())
+                .map(|link| link.display().to_string())
+                .collect();
+            assert!(
+                of_lab
+                    .iter()
+                    .all(|namespace| namespaces().contains(namespace))
+            );
+            let exec = ["lab", "exec", "hk", "--", "sleep", "86398"];
+            let mut guest = staying.folder.command(&[], &exec).spawn().expect("it runs");
+            eventually_blocking("the guest runs", || runs("sleep 86398"));
+            process::signal(chain[victim], "KILL");
+            let left = |guest: &mut Child| {
+                let mut left: Vec<String> = namespaces();
+                left.retain(|namespace| of_lab.contains(namespace));
+                left.extend(chain[1..].iter().map(ToString::to_string).filter(|pid| {
+                    // A zombie of ours has no memory any more.
+                    fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty())
+                }));
+                if guest.try_wait().expect("a child").is_none() {
+                    left.push("a program that was started from outside".to_owned());
+                }
+                left
+            };
+            eventually_blocking(&format!("all end with victim {victim}"), || {
+                let left = left(&mut guest);
+                left.is_empty().then_some(()).ok_or(format!("{left:?}"))
+            });
+            let _ = staying.outer.wait();
+            // The folder is free for the next one.
+            let output = staying.folder.script(&[], &["--regions", "hk"], "true");
+            fine(&output);
         }
     }
-    assert!(seen >= 15 && checks.len() > 40, "{} checks", checks.len());
-    // The exit code is the report's.
-    assert_eq!(output.status.success(), report["ok"] == true);
+
+    /// Not the times, which are the machine's: what chance and order decide has to be as it was told,
+    /// and nothing may arrive before its time.
+    #[test]
+    fn the_model_holds_end_to_end() {
+        let folder = Folder::new();
+        let output = folder
+            .command(&[], &["lab", "selftest", "--short", "-o", "json"])
+            .output()
+            .expect("it runs");
+        let report: Value = serde_json::from_slice(&output.stdout)
+            .unwrap_or_else(|error| panic!("{error}: {}", text(&output.stderr)));
+        let checks = report["checks"].as_array().expect("checks");
+        let number = |check: &Value, key: &str| check[key].as_f64().expect("a number");
+        let mut seen = 0;
+        for check in checks {
+            match check["unit"].as_str().expect("a unit") {
+                "ms" => {
+                    let earliest = number(check, "set") - number(check, "tolerance");
+                    assert!(number(check, "measured") >= earliest, "{check}");
+                }
+                "Mbit/s" => assert!(number(check, "measured") > 0.0, "{check}"),
+                _ => {
+                    seen += 1;
+                    assert_eq!(check["ok"], true, "{check}");
+                }
+            }
+        }
+        assert!(seen >= 15 && checks.len() > 40, "{} checks", checks.len());
+        // The exit code is the report's.
+        assert_eq!(output.status.success(), report["ok"] == true);
+    }
 }

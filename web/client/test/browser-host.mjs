@@ -1,5 +1,7 @@
 // Where browsers run: on the distant host of `dev/browser-tests`, or else on this one.
 
+import { dirname, join } from "node:path";
+
 const { LONGSPAN_BIN, LONGSPAN_TEST_BROWSER_LAB } = process.env;
 
 /**
@@ -7,5 +9,5 @@ const { LONGSPAN_BIN, LONGSPAN_TEST_BROWSER_LAB } = process.env;
  * `minRttMs` the least RTT from there to the servers of a test. `address` is its own, and `serverAddress` reaches them as 127.0.0.1 does.
  */
 export const BROWSER_HOST = LONGSPAN_TEST_BROWSER_LAB
-  ? { wrapper: ["env", `LONGSPAN_LAB_SOCKET=${LONGSPAN_TEST_BROWSER_LAB}`, LONGSPAN_BIN, "lab", "exec", "browser", "--"], controlPort: 9222, minRttMs: 150, address: "10.77.0.2", serverAddress: "10.77.0.1" }
+  ? { wrapper: ["env", `LONGSPAN_LAB_SOCKET=${LONGSPAN_TEST_BROWSER_LAB}`, join(dirname(LONGSPAN_BIN), "longspan-bench"), "lab", "exec", "browser", "--"], controlPort: 9222, minRttMs: 150, address: "10.77.0.2", serverAddress: "10.77.0.1" }
   : { wrapper: [], controlPort: 0, minRttMs: 0, address: null, serverAddress: null };

@@ -1,10 +1,9 @@
-//! `longspan bench border`: one lesson over one long link that loses packets, with each kind of delivery.
+//! One lesson over one long link that loses packets, with each kind of delivery.
 //!
 //! * `lesson`: what is sent; `link`: over what; `figures`: the report.
 //! * `relays`: through our processes; `sim`: in virtual time; `guest`: through another system.
 
 mod figures;
-#[cfg(feature = "peers")]
 mod guest;
 pub mod lesson;
 pub mod link;
@@ -76,9 +75,6 @@ enum Delivery {
 const SIMULATED: [Delivery; 2] = [Delivery::Fragments, Delivery::Duplicate];
 
 pub async fn run(args: &Args) -> Outcome<Value> {
-    if args.guest.is_some() && !cfg!(feature = "peers") {
-        return Err(crate::missing_feature("--guest", "peers"));
-    }
     let link = Link {
         rtt: Duration::from_millis(args.rtt),
         profile: args.profile()?,
@@ -107,7 +103,6 @@ pub async fn run(args: &Args) -> Outcome<Value> {
         };
         modes[name] = figures::of(&plan, &run, deadline, args.seconds);
     }
-    #[cfg(feature = "peers")]
     if let Some(command) = &args.guest {
         eprintln!("guest: measuring for {} s", args.seconds);
         let run = guest::run(command, &link, &plan).await?;

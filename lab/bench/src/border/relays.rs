@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     frames, load,
-    node_spec::{ORIGIN, Tuning},
+    node_spec::ORIGIN,
     regions,
     relay_chain::{Emulation, RelayChain},
 };
@@ -38,11 +38,7 @@ pub async fn run(link: &Link, repair: Config, plan: &[Planned], by_call: bool) -
         rtt: Some(link.rtt),
         second_path,
     };
-    let tuning = Tuning {
-        repair,
-        ..Tuning::default()
-    };
-    let relays = RelayChain::start(&regions, Some(emulation), tuning).await?;
+    let relays = RelayChain::start(&regions, Some(emulation), repair).await?;
     let (origin, viewer) = (relays.origin().await?, relays.viewer().await?);
     let publishers = KINDS.map(|kind| origin.handle.publish(load::track(kind.name)));
     let mut subscriptions =

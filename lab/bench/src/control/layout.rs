@@ -5,8 +5,8 @@ use std::time::Duration;
 use longspan_lab::matrix::Matrix;
 use longspan_proto::{
     control::{self, LinkReport, NodeNet, Role},
-    features,
     ids::{Net, Region},
+    version,
 };
 
 /// A region has at least this many relays, so that its placement groups are complete.
@@ -76,8 +76,7 @@ impl Layout {
             latitude: place.lat,
             longitude: place.lon,
             admin_url: "http://127.0.0.1:9090".into(),
-            version: env!("CARGO_PKG_VERSION").into(),
-            features: features::announced(),
+            version: version::RELEASE.into(),
             ..control::Node::default()
         };
         if node < self.relays {

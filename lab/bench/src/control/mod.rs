@@ -91,9 +91,6 @@ pub struct Args {
     /// Run etcd without fsync, for a disk that is too slow for three members
     #[arg(long)]
     no_fsync: bool,
-    /// The longspan binary of the controllers [default: this one]
-    #[arg(long)]
-    program: Option<PathBuf>,
 }
 
 /// What all light nodes share.
@@ -176,7 +173,6 @@ impl Run<'_> {
                 no_fsync: args.no_fsync,
             }),
             is_secure: true,
-            binary: args.program.as_deref(),
             ..Config::default()
         };
         let cluster = Loopback::start(config).await?;

@@ -86,7 +86,7 @@ impl Node {
         };
         self.endpoints.lock().insert(url, endpoint.clone());
         let limit = self.pace().timeout(CONNECT_TIMEOUT);
-        endpoint.connect_timeout(limit).connect().await
+        longspan_relay::channel::connect(endpoint.connect_timeout(limit)).await
     }
 
     pub fn pace(&self) -> Pace {

@@ -1,12 +1,9 @@
 //! The testbed with its edges and their users, and the faults of edges.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use longspan_command::{Failure, Outcome, http, local::plan};
-use longspan_lab::{
-    matrix::{Matrix, Split},
-    world::Everywhere,
-};
+use longspan_lab::{matrix::Matrix, world::Everywhere};
 use serde_json::Value;
 
 use super::{Args, Fault};
@@ -33,13 +30,11 @@ impl Edges {
         let regions = plan::regions(&args.regions, &matrix)?;
         let testbed = Testbed::start(TestbedConfig {
             matrix,
-            split: Split::Half,
             everywhere: Everywhere::named(&args.profile).map_err(Failure::usage)?,
             regions,
             edges: EdgePlacement::OwnHost {
                 access: ACCESS_DELAY,
             },
-            clocks: BTreeMap::new(),
             seed: args.seed,
         });
         Ok(Edges {

@@ -22,7 +22,7 @@ use longspan_command::{Failure, Outcome, output};
 use serde_json::{Value, json};
 
 use self::edges::{ACCESS_DELAY, Edges};
-use crate::{frames, in_lab, report};
+use crate::{frames, report};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
@@ -77,18 +77,14 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The publisher's region and those of two more edges.
 const MIN_REGIONS: usize = 3;
 
-/// Call this before there are threads, as it enters network namespaces.
-pub fn run(args: &Args) -> Outcome<Value> {
+/// Runs inside the namespaces of a lab.
+pub async fn run(args: &Args) -> Outcome<Value> {
     if args.regions.len() < MIN_REGIONS {
         let named = args.regions.len();
         return Err(Failure::usage(format!(
             "--regions lists {named}; at least {MIN_REGIONS} are required"
         )));
     }
-    in_lab(run_on_testbed(args))
-}
-
-async fn run_on_testbed(args: &Args) -> Outcome<Value> {
     let edges = Edges::start(args).await?;
     let figures = match args.publisher {
         false => viewer_trials::run(args, &edges).await?,

@@ -9,7 +9,6 @@ use longspan_proto::ids::NodeId;
 use rand::{Rng, seq::IteratorRandom};
 
 use super::Fault;
-#[cfg(feature = "peers")]
 use super::peer_system::PeerSystem;
 use crate::testbed::{self, Testbed};
 
@@ -100,7 +99,6 @@ impl FaultLocation {
     }
 
     /// Injects the same fault into the peer system. Link faults affect both anyway.
-    #[cfg(feature = "peers")]
     pub fn inject_into_peer(&self, testbed: &Testbed, peer: &mut PeerSystem) -> Outcome {
         peer.inject(self.fault, testbed.region_of(self.relay())?)
     }

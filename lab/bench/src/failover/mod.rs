@@ -16,9 +16,8 @@ mod delays;
 mod drain;
 mod lesson;
 mod location;
-#[cfg(feature = "peers")]
 mod peer_system;
-mod sim;
+pub mod sim;
 mod steady;
 mod summary;
 mod timeline;
@@ -31,9 +30,13 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
-use crate::{in_lab, report, testbed::Testbed};
+use crate::{report, testbed::Testbed};
 use chat::Chat;
 use summary::Summary;
+
+/// After this many failed trials in a row the backbone itself is broken, and the run ends with the results so
+/// far.
+const MAX_FAILURES_IN_A_ROW: u32 = 5;
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
@@ -55,7 +58,7 @@ pub struct Args {
     without_controller: bool,
     /// Run the simulated backbone in virtual time, using all CPU cores
     #[arg(long)]
-    sim: bool,
+    pub sim: bool,
     /// Number of concurrent lessons for --fault drain; other faults use one
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=200))]
     lessons: u32,
@@ -120,11 +123,8 @@ pub enum Fault {
     Brownout,
 }
 
-/// Call this before there are threads, as it enters network namespaces.
-pub fn run(args: &Args) -> Outcome<Value> {
-    if args.sim {
-        return sim::run(args);
-    }
+/// Runs the trials on real processes, inside the namespaces of a lab.
+pub async fn run(args: &Args) -> Outcome<Value> {
     if args.fault.contains(&FaultOption::Drain) && args.without_controller {
         return Err(Failure::usage(
             "--fault drain cannot be used with --without-controller: draining requires a controller",
@@ -135,17 +135,6 @@ pub fn run(args: &Args) -> Outcome<Value> {
             "--fault drain cannot be used with --guest: only Longspan relays can be drained",
         ));
     }
-    if args.guest.is_some() && !cfg!(feature = "peers") {
-        return Err(crate::missing_feature("--guest", "peers"));
-    }
-    in_lab(run_on_testbed(args))
-}
-
-/// After this many failed trials in a row the backbone itself is broken, and the run ends with the results so
-/// far.
-const MAX_FAILURES_IN_A_ROW: u32 = 5;
-
-async fn run_on_testbed(args: &Args) -> Outcome<Value> {
     let mut rng = ChaCha8Rng::seed_from_u64(args.seed);
     let began = Instant::now();
     let testbed =
@@ -203,7 +192,6 @@ async fn run_drains(args: &Args, testbed: &Testbed, rng: &mut ChaCha8Rng) -> Out
 async fn run_trials(args: &Args, testbed: &Testbed, rng: &mut ChaCha8Rng, fault: Fault) -> Value {
     let mut summary = Summary::default();
     let (mut ready, mut failures_in_a_row) = (None, 0);
-    #[cfg(feature = "peers")]
     let guest = args.guest.as_deref();
     let began = Instant::now();
     for n in 1..=args.trials {
@@ -212,17 +200,7 @@ async fn run_trials(args: &Args, testbed: &Testbed, rng: &mut ChaCha8Rng, fault:
             None => trial::prepare(testbed, rng, fault).await,
         };
         let injected = match lesson {
-            Ok(lesson) => {
-                trial::inject(
-                    lesson,
-                    testbed,
-                    rng,
-                    fault,
-                    #[cfg(feature = "peers")]
-                    guest,
-                )
-                .await
-            }
+            Ok(lesson) => trial::inject(lesson, testbed, rng, fault, guest).await,
             Err(failure) => Err(failure),
         };
         let result = match injected {
@@ -257,10 +235,7 @@ async fn run_trials(args: &Args, testbed: &Testbed, rng: &mut ChaCha8Rng, fault:
         }
     }
     eprintln!("{fault:?}: {}", summary.line());
-    summary.json(
-        #[cfg(feature = "peers")]
-        guest,
-    )
+    summary.json(guest)
 }
 
 fn minutes(time: Duration) -> String {

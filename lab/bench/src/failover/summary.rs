@@ -27,7 +27,6 @@ pub struct Summary {
     trials: u32,
     failed: u32,
     failures: Vec<String>,
-    #[cfg(feature = "peers")]
     peer_system: super::peer_system::Summary,
     /// The largest gap less the unavoidable round trip, with its trial as JSON.
     worst: Option<(Duration, Value)>,
@@ -48,7 +47,6 @@ impl Summary {
         self.frames_lost += result.frames_lost;
         self.frames_repeated += result.frames_repeated;
         self.delays.add(&result.delays);
-        #[cfg(feature = "peers")]
         if let Some(peer_system) = &result.peer_system {
             self.peer_system.add(peer_system);
         }
@@ -67,11 +65,7 @@ impl Summary {
     }
 
     /// The figures of the report; `peer_system` is the command of `--guest`.
-    pub fn json(&self, #[cfg(feature = "peers")] peer_system: Option<&str>) -> Value {
-        #[cfg_attr(
-            not(feature = "peers"),
-            expect(unused_mut, reason = "only a peer system adds a key")
-        )]
+    pub fn json(&self, peer_system: Option<&str>) -> Value {
         let mut json = json!({
             "trials": self.trials,
             "trials_failed": self.failed,
@@ -86,7 +80,6 @@ impl Summary {
             "since_the_fault": self.delays.json(),
             "worst": self.worst.as_ref().map(|(_, json)| json),
         });
-        #[cfg(feature = "peers")]
         if let Some(command) = peer_system {
             json["guest"] = self.peer_system.json(command);
         }
@@ -123,7 +116,6 @@ mod tests {
             frames_lost: 1,
             frames_repeated: 0,
             delays: Delays::default(),
-            #[cfg(feature = "peers")]
             peer_system: None,
             timeline: vec![place.to_owned()],
         }
@@ -136,10 +128,7 @@ mod tests {
         summary.add(&result(700, "b"));
         summary.add_failure(&Failure::failed("it broke"));
         summary.add(&result(200, "c"));
-        let json = summary.json(
-            #[cfg(feature = "peers")]
-            None,
-        );
+        let json = summary.json(None);
         assert_eq!(
             (&json["trials"], &json["trials_failed"]),
             (&json!(3), &json!(1))

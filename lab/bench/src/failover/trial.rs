@@ -9,7 +9,6 @@ use longspan_command::{Failure, Outcome};
 use longspan_proto::ids::NodeId;
 use rand::{Rng, seq::IndexedRandom};
 
-#[cfg(feature = "peers")]
 use super::peer_system::{self, PeerSystem};
 use super::{
     Fault,
@@ -73,7 +72,6 @@ pub struct TrialResult {
     /// Of all frames since the fault. The delay that the fault adds counts as excess.
     pub delays: Delays<LATE_MS>,
     /// The effects on the peer system.
-    #[cfg(feature = "peers")]
     pub peer_system: Option<peer_system::FaultImpact>,
     /// Explains a long gap, one line for each step.
     pub timeline: Vec<String>,
@@ -146,7 +144,7 @@ pub async fn inject(
     testbed: &Testbed,
     rng: &mut impl Rng,
     fault: Fault,
-    #[cfg(feature = "peers")] peer_system: Option<&str>,
+    peer_system: Option<&str>,
 ) -> Outcome<InjectedFault> {
     let mut lesson = ready;
     for _ in 0..MAX_LESSONS {
@@ -157,7 +155,6 @@ pub async fn inject(
         let stable = until(START_TIMEOUT, stable).await;
         let path = lesson.path();
         let location = location(testbed, &path, rng, fault);
-        #[cfg(feature = "peers")]
         let peer = match peer_system.filter(|_| stable && location.is_some()) {
             Some(command) => Some(PeerSystem::start(testbed, command, &path).await?),
             None => None,
@@ -168,15 +165,7 @@ pub async fn inject(
                 Fault::Brownout => MIN_BROWNOUT,
                 _ => MIN_FAULT,
             };
-            let injected = inject_and_recover(
-                lesson,
-                testbed,
-                &location,
-                min_duration,
-                #[cfg(feature = "peers")]
-                peer,
-            )
-            .await;
+            let injected = inject_and_recover(lesson, testbed, &location, min_duration, peer).await;
             // The next trial needs a healthy testbed, whatever the result.
             testbed.repair(&location.effect(testbed)?.0).await?;
             return injected;
@@ -193,15 +182,13 @@ async fn inject_and_recover(
     testbed: &Testbed,
     location: &FaultLocation,
     min_duration: Duration,
-    #[cfg(feature = "peers")] mut peer_system: Option<PeerSystem>,
+    mut peer_system: Option<PeerSystem>,
 ) -> Outcome<InjectedFault> {
     let detected = detections(testbed, location.downstream()).await;
     let at = Instant::now();
-    #[cfg(feature = "peers")]
     let wall = std::time::SystemTime::now();
     let (effect, description) = location.effect(testbed)?;
     testbed.inject(&effect).await?;
-    #[cfg(feature = "peers")]
     if let Some(peer_system) = &mut peer_system {
         location.inject_into_peer(testbed, peer_system)?;
     }
@@ -246,7 +233,6 @@ async fn inject_and_recover(
         ),
         _ => None,
     };
-    #[cfg(feature = "peers")]
     let peer_impact = match &peer_system {
         Some(peer_system) => Some(peer_system.measure(wall).await),
         None => None,
@@ -265,7 +251,6 @@ async fn inject_and_recover(
             frames_lost: 0,
             frames_repeated: 0,
             delays: Delays::default(),
-            #[cfg(feature = "peers")]
             peer_system: peer_impact,
             timeline: Vec::new(),
         },
@@ -299,7 +284,6 @@ impl fmt::Display for TrialResult {
              {moved:.0?}, {frames_lost} lost, worst {:.0?} beyond the path delay",
             delays.max()
         )?;
-        #[cfg(feature = "peers")]
         if let Some(peer_system) = &self.peer_system {
             write!(f, "\n    the guest: {peer_system}")?;
         }

@@ -29,7 +29,6 @@ use self::{
     member::{Phase, Shared},
 };
 use super::{
-    in_lab,
     report::{self, Distribution},
     testbed::Testbed,
 };
@@ -72,9 +71,8 @@ const MIN_PAUSE: Duration = Duration::from_secs(3);
 /// How many violated invariants are printed.
 const MAX_PRINTED: usize = 8;
 
-/// Returns the report, and an error if an invariant was violated. Call it before there are threads, as it enters
-/// network namespaces.
-pub fn run(args: &Args) -> Outcome<(Value, Outcome)> {
+/// Returns the report, and an error if an invariant was violated. Runs inside the namespaces of a lab.
+pub async fn run(args: &Args) -> Outcome<(Value, Outcome)> {
     if !(args.rate > 0.0 && args.rate <= 1_000.0) {
         let rate = args.rate;
         return Err(Failure::usage(format!(
@@ -87,10 +85,6 @@ pub fn run(args: &Args) -> Outcome<(Value, Outcome)> {
             "--minutes {minutes}: must be greater than 0 and at most 600"
         )));
     }
-    in_lab(run_on_testbed(args))
-}
-
-async fn run_on_testbed(args: &Args) -> Outcome<(Value, Outcome)> {
     let mut rng = ChaCha8Rng::seed_from_u64(args.seed);
     let began = Instant::now();
     let testbed =

@@ -1,4 +1,4 @@
-//! `longspan lab exec`: runs a command on a host of a running lab, from inside or outside of it.
+//! `lab exec`: runs a command on a host of a running lab, from inside or outside of it.
 
 use std::{
     fs::File,

@@ -1,20 +1,17 @@
-//! `longspan lab run`, `exec` and `selftest`: labs in which unmodified programs run on emulated hosts.
+//! `longspan-bench lab run`, `exec` and `selftest`: labs in which unmodified programs run on emulated hosts.
 
 mod exec;
 mod options;
 mod programs;
-pub(crate) mod run;
+mod run;
 mod selftest;
 
 use clap::Subcommand;
 use longspan_command::{Context, Outcome};
 
-/// The subcommands of `longspan lab` that need network namespaces.
+pub use self::run::enter_namespaces;
+
 #[derive(Debug, Subcommand)]
-#[expect(
-    missing_docs,
-    reason = "some variants have their help in their options"
-)]
 pub enum Verb {
     Run(run::Options),
     Exec(exec::Options),
@@ -29,11 +26,11 @@ pub enum Verb {
 }
 
 /// Runs a subcommand.
-pub fn run(verb: Verb, context: &Context) -> Outcome {
+pub fn run(verb: &Verb, context: &Context) -> Outcome {
     match verb {
-        Verb::Run(options) => run::run(&options, context),
-        Verb::Exec(options) => exec::run(&options, context),
-        Verb::Selftest(options) => selftest::run(&options, context),
-        Verb::Init { arguments } => run::init(&arguments),
+        Verb::Run(options) => run::run(options, context),
+        Verb::Exec(options) => exec::run(options, context),
+        Verb::Selftest(options) => selftest::run(options, context),
+        Verb::Init { arguments } => run::init(arguments),
     }
 }

@@ -1,4 +1,4 @@
-//! `longspan lab run`: emulates a network while a command runs in it, or until it is stopped.
+//! `lab run`: emulates a network while a command runs in it, or until it is stopped.
 
 use std::{
     env, fs,
@@ -15,7 +15,7 @@ use axum::{
     routing::{get, post},
 };
 use longspan_command::{
-    Context, Failure, Format, Outcome,
+    Context, Failure, Format, Outcome, block_on,
     lab::{
         Program,
         client::{SOCKET, folder, socket},
@@ -67,7 +67,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
     }
     let folder = folder(context)?;
     if space::is_inner() {
-        return run_in_namespaces(options, context, config, &folder);
+        return block_on(run_in_namespaces(options, context, config, &folder));
     }
     if let Some(host) = &options.on
         && !config.hosts.iter().any(|known| known.as_str() == host)
@@ -144,7 +144,6 @@ impl EmulatedNetwork for RunningLab {
     }
 }
 
-#[tokio::main]
 async fn run_in_namespaces(
     options: &Options,
     context: &Context,
@@ -199,7 +198,7 @@ async fn run_in_namespaces(
     let faulty = lab.faulty().map_err(Failure::failed)?;
     if faulty.overrun + faulty.overflowed > 0 {
         eprintln!(
-            "longspan lab: the machine was too slow for this load: {} packets were not read in time, {} were dropped because too many were in flight",
+            "longspan-bench lab: the machine was too slow for this load: {} packets were not read in time, {} were dropped because too many were in flight",
             faulty.overrun, faulty.overflowed
         );
     }
@@ -214,10 +213,12 @@ fn print_hosts(context: &Context, options: &Options, lab: &Lab, ready: &Value) -
         .hosts()
         .map(|(host, address)| format!("{} {address}", host.name()))
         .collect();
-    eprintln!("longspan lab: {}", hosts.join(", "));
+    eprintln!("longspan-bench lab: {}", hosts.join(", "));
     if options.command.is_empty() {
         let command = context.command()?;
-        eprintln!("longspan lab: enter a host: {command} lab exec HOST -- COMMAND; stop: Ctrl-C");
+        eprintln!(
+            "longspan-bench lab: enter a host: {command} lab exec HOST -- COMMAND; stop: Ctrl-C"
+        );
     }
     Ok(())
 }
@@ -254,7 +255,7 @@ fn start_schedule(config: &LabConfig, lab: &Arc<Lab>) -> Outcome {
                 while let Some(change) = player.handle_timeout(clock.time()) {
                     // A change by `longspan lab link` may conflict with the schedule.
                     if let Err(error) = lab.apply(&change) {
-                        eprintln!("longspan lab: schedule step at {at:?} failed: {error}");
+                        eprintln!("longspan-bench lab: schedule step at {at:?} failed: {error}");
                     }
                 }
             }

@@ -74,15 +74,11 @@ pub struct Testbed {
 pub struct TestbedConfig {
     /// Round-trip times between regions.
     pub matrix: Matrix,
-    /// How a round trip is divided into its two directions.
-    pub split: Split,
     /// Loss and jitter of all links.
     pub everywhere: Everywhere,
     /// Each has one relay.
     pub regions: Vec<Region>,
     pub edges: EdgePlacement,
-    /// How far each relay's clock is ahead; relays that are missing here have the machine's clock.
-    pub clocks: BTreeMap<Region, Duration>,
     /// Of losses and jitter.
     pub seed: u64,
 }
@@ -90,7 +86,6 @@ pub struct TestbedConfig {
 /// Which edges there are, and on which hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EdgePlacement {
-    None,
     /// An edge on each relay's host, and an edge inside the bench process.
     RelayHost,
     /// In each region an edge on a host of its own, and another host for its users.
@@ -180,7 +175,7 @@ impl Testbed {
     async fn wait_attached(&self, bound: Duration) -> Outcome {
         self.until(bound, "all edges are attached", async || {
             for site in &self.sites {
-                if self.config.edges != EdgePlacement::None && !site.edge_is_ready().await {
+                if !site.edge_is_ready().await {
                     return Err(format!("{} is not ready", site.area.edge.id));
                 }
                 let Ok(node) = site.node() else { continue };
@@ -243,7 +238,6 @@ impl Testbed {
     }
 
     /// The site of a region.
-    #[cfg(feature = "peers")]
     pub fn site_in(&self, region: &Region) -> Outcome<&Site> {
         let site = self.sites.iter().find(|site| site.area.region == *region);
         site.ok_or_else(|| Failure::failed(format!("no site in {region}")))
@@ -274,7 +268,6 @@ impl Testbed {
     }
 
     /// The round-trip time between two regions, without jitter. Larger than any real one if the matrix has none.
-    #[cfg(feature = "peers")]
     pub fn rtt_between(&self, one: &Region, other: &Region) -> Duration {
         let rtt = self.config.matrix.rtt(one, other);
         rtt.unwrap_or(Duration::MAX / 4)
@@ -283,10 +276,10 @@ impl Testbed {
     /// The one-way delay of a path, publisher first, without jitter.
     pub fn one_way(&self, nodes: &[NodeId]) -> Duration {
         let region = |node: &NodeId| self.region_of(node).ok();
-        let TestbedConfig { matrix, split, .. } = &self.config;
+        let matrix = &self.config.matrix;
         nodes
             .windows(2)
-            .filter_map(|pair| matrix.one_way(region(&pair[0])?, region(&pair[1])?, *split))
+            .filter_map(|pair| matrix.one_way(region(&pair[0])?, region(&pair[1])?, Split::Half))
             .sum()
     }
 
@@ -301,7 +294,7 @@ impl Testbed {
 
     /// Calls the operator API for a node: `drain` or `undrain`.
     pub async fn operate(&self, node: &NodeId, action: &str) -> Outcome {
-        let body = json!({ "reason": "longspan bench", "owner": "bench" });
+        let body = json!({ "reason": "longspan-bench", "owner": "bench" });
         let (api, path) = (self.backbone.api(0), format!("/nodes/{node}/{action}"));
         let request = async move { api.post(&path, &body).await };
         self.sites[0].runtime.run(request).await?.map(drop)

@@ -1,6 +1,6 @@
 //! Starts the processes of a testbed.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::Path, time::Duration};
+use std::{net::SocketAddr, path::Path, time::Duration};
 
 use longspan_command::{
     Failure, Outcome,
@@ -28,6 +28,7 @@ use super::{
     user_host,
 };
 use crate::{
+    binary,
     embedded_edge::Edge,
     etcd::{self, Etcd},
     runtime::SideRuntime,
@@ -49,11 +50,9 @@ impl Testbed {
         let regions = choose_regions(&matrix, count, rng);
         Testbed::start(TestbedConfig {
             matrix,
-            split: Split::Half,
             everywhere,
             regions,
             edges: EdgePlacement::RelayHost,
-            clocks: BTreeMap::new(),
             seed,
         })
         .await
@@ -69,7 +68,7 @@ impl Testbed {
             EdgePlacement::OwnHost { .. } => {
                 vec![(edge_host(region), region), (user_host(region), region)]
             }
-            _ => Vec::new(),
+            EdgePlacement::RelayHost => Vec::new(),
         });
         let specs: Vec<Spec> = relay_hosts
             .chain([(CONTROL.to_owned(), &regions[0])])
@@ -84,13 +83,7 @@ impl Testbed {
             })
             .collect::<Outcome<_>>()?;
         let placed = tun::place(&specs).map_err(Failure::failed)?;
-        let world = World::new(
-            matrix,
-            config.split,
-            &config.everywhere,
-            placed,
-            config.seed,
-        );
+        let world = World::new(matrix, Split::Half, &config.everywhere, placed, config.seed);
         let lab = Lab::start(world).map_err(Failure::failed)?;
         let folder = tempfile::tempdir().map_err(Failure::failed)?;
         let (backbone, etcd) = create_backbone(&config, &lab, folder.path())?;
@@ -158,7 +151,6 @@ impl Testbed {
             users: None,
         };
         match self.config.edges {
-            EdgePlacement::None => {}
             EdgePlacement::RelayHost => {
                 let config = bench_edge_config(area, &self.backbone)?;
                 site.bench_node = Some(site.runtime.run(Edge::start(config)).await??);
@@ -204,10 +196,7 @@ fn create_backbone(
         let ip = lab.address(host).map_err(Failure::failed)?;
         Outcome::Ok(SocketAddr::from((ip, port)))
     };
-    let mut layout = Layout::regional(&config.regions);
-    if config.edges == EdgePlacement::None {
-        layout.edges = 0;
-    }
+    let layout = Layout::regional(&config.regions);
     let plan = Plan::new(layout, &config.matrix, |purpose, index| {
         let region = &config.regions[index];
         let host = match (purpose, config.edges) {
@@ -231,20 +220,19 @@ fn create_backbone(
         ..files::Options::default()
     };
     let mut backbone = Backbone::create(DataDir::take(folder)?, plan, &options)?;
+    let binary = binary::find()?;
+    for spec in &mut backbone.specs {
+        spec.program.clone_from(&binary);
+    }
     let etcd_id = etcd.first().map(|member| member.id.clone());
     backbone.specs.splice(..0, etcd);
     for spec in &mut backbone.specs {
         let host = lab.hosts().find(|(_, ip)| spec.admin.ip() == *ip);
         spec.host = host.map(|(host, _)| host.clone());
-        for area in &backbone.plan.regions {
-            if spec.id == area.edge.id {
-                // `bench history` checks only messages that members publish.
-                spec.set("messages.presence", false);
-            } else if spec.id == area.relay.id
-                && let Some(ahead) = config.clocks.get(&area.region)
-            {
-                spec.set("lab.clock_ahead_s", ahead.as_secs_f64());
-            }
+        let mut areas = backbone.plan.regions.iter();
+        if areas.any(|area| area.edge.id == spec.id) {
+            // `history` checks only messages that members publish.
+            spec.set("messages.presence", false);
         }
     }
     Ok((backbone, etcd_id))

@@ -109,8 +109,6 @@ pub struct Arrival {
     pub bytes: usize,
     /// Only video frames of a padded publisher have one.
     pub stamp: Option<Stamp>,
-    /// Only audio frames of a publisher that stamps them have one.
-    pub audio_stamp: Option<Stamp>,
 }
 
 impl Arrival {
@@ -118,7 +116,6 @@ impl Arrival {
         Arrival {
             bytes: frame.len(),
             stamp: Stamp::read(frame).filter(|_| kind == Kind::Video),
-            audio_stamp: Stamp::read(frame).filter(|_| kind != Kind::Video),
         }
     }
 

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use hyper::Uri;
 use longspan_command::{Failure, Outcome};
 use str0m::{
     Candidate, Event, Input, Output, Rtc,
@@ -149,7 +150,6 @@ impl Connection {
     }
 
     /// Accepts the offer of a server on this machine. Returns the answer, too.
-    #[cfg(feature = "peers")]
     pub(super) async fn accept(offer: &str) -> Outcome<(Connection, String)> {
         // From the address that it names first (RFC 8839 §5.1), which need not be 127.0.0.1.
         let mut candidates = offer.lines().filter(|it| it.starts_with("a=candidate:"));
@@ -226,17 +226,17 @@ impl Connection {
 /// Sends an offer to `url` (`http://HOST:PORT/…`), and returns the answer.
 async fn post(url: &str, offer: &str) -> Outcome<String> {
     let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("{url}: {why}"));
-    let (host, path) = url
-        .strip_prefix("http://")
-        .and_then(|rest| rest.split_once('/'))
-        .ok_or_else(|| failed(&"not a plain HTTP URL"))?;
+    let uri: Uri = url.parse().map_err(|error| failed(&error))?;
+    let (Some(host), Some(path)) = (uri.authority(), uri.path_and_query()) else {
+        return Err(failed(&"not an HTTP URL"));
+    };
     let request = format!(
-        "POST /{path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/sdp\r\n\
+        "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/sdp\r\n\
          Content-Length: {}\r\nConnection: close\r\n\r\n{offer}",
         offer.len()
     );
     let exchange = async {
-        let mut stream = TcpStream::connect(host).await?;
+        let mut stream = TcpStream::connect(host.as_str()).await?;
         stream.write_all(request.as_bytes()).await?;
         let mut response = String::new();
         stream.read_to_string(&mut response).await?;

@@ -1,13 +1,12 @@
 //! Classes in which everybody publishes and watches over WebRTC, as on the classroom page.
 
-use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
+use std::{net::Ipv4Addr, time::Duration};
 
 use hyper::Method;
 use longspan_command::{Failure, Outcome, Role, http, open_files};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-#[cfg(feature = "peers")]
 use super::janus::Janus;
 use super::{
     client::Clients,
@@ -55,9 +54,6 @@ pub struct Args {
     /// The video room of the `janus` binary in place of the edge, with this many threads
     #[arg(long, hide = true, conflicts_with = "two_regions")]
     janus: Option<u32>,
-    /// Another build of longspan for the nodes
-    #[arg(long, hide = true)]
-    binary: Option<PathBuf>,
 }
 
 pub async fn run(args: &Args) -> Outcome<Value> {
@@ -119,23 +115,15 @@ pub async fn run(args: &Args) -> Outcome<Value> {
 
 enum Server {
     Edges(Box<Loopback>),
-    #[cfg(feature = "peers")]
     Janus(Box<Janus>),
 }
 
 impl Server {
     async fn start(args: &Args) -> Outcome<Server> {
-        match args.janus {
-            #[cfg(feature = "peers")]
-            Some(_) => return Ok(Server::Janus(Box::new(Janus::start(args.janus).await?))),
-            #[cfg(not(feature = "peers"))]
-            Some(_) => return Err(crate::missing_feature("--janus", "peers")),
-            None => {}
+        if args.janus.is_some() {
+            return Ok(Server::Janus(Box::new(Janus::start(args.janus).await?)));
         }
-        let mut config = Config {
-            binary: args.binary.as_deref(),
-            ..Config::default()
-        };
+        let mut config = Config::default();
         if args.two_regions {
             // An edge attaches to two relays. If one of them were abroad, it would bypass the link between relays.
             (config.regions, config.relays, config.edges) = (&REGIONS, 4, 2);
@@ -158,7 +146,6 @@ impl Server {
                     }
                 }
             }
-            #[cfg(feature = "peers")]
             Server::Janus(janus) => {
                 janus.create_room(class, members.len()).await?;
                 for member in members {
@@ -187,7 +174,6 @@ impl Server {
                 }
                 all
             }
-            #[cfg(feature = "peers")]
             Server::Janus(janus) => vec![("servers", janus.usage()?)],
         })
     }
@@ -196,7 +182,6 @@ impl Server {
     async fn backbone_bytes(&self) -> Outcome<f64> {
         let edges = match self {
             Server::Edges(backbone) => backbone.specs_of(Role::Edge),
-            #[cfg(feature = "peers")]
             Server::Janus(_) => Vec::new(),
         };
         let mut bytes = 0.0;

@@ -10,13 +10,12 @@
 
 mod client;
 mod connection;
-#[cfg(feature = "peers")]
 mod janus;
 mod media;
 pub mod meeting;
 mod member;
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use longspan_command::{Outcome, Role, open_files};
@@ -40,10 +39,9 @@ const SETTLE: Duration = Duration::from_secs(5);
 /// Who serves the viewers.
 #[derive(Debug, Clone)]
 pub enum ServerKind {
-    /// An edge of ours, from this binary or another.
-    Edge { binary: Option<PathBuf> },
+    /// An edge of ours.
+    Edge,
     /// Janus, with as many threads for all viewers, or one for each.
-    #[cfg(feature = "peers")]
     Janus { threads: Option<u32> },
 }
 
@@ -85,21 +83,13 @@ pub async fn run(kind: ServerKind, viewers: u32, load: &Load) -> Outcome<Value> 
 
 enum Server {
     Edge(Box<Loopback>),
-    #[cfg(feature = "peers")]
     Janus(Box<janus::Janus>),
 }
 
 impl Server {
     async fn start(kind: ServerKind) -> Outcome<Server> {
         Ok(match kind {
-            ServerKind::Edge { binary } => {
-                let config = Config {
-                    binary: binary.as_deref(),
-                    ..Config::default()
-                };
-                Server::Edge(Box::new(Loopback::start(config).await?))
-            }
-            #[cfg(feature = "peers")]
+            ServerKind::Edge => Server::Edge(Box::new(Loopback::start(Config::default()).await?)),
             ServerKind::Janus { threads } => {
                 Server::Janus(Box::new(janus::Janus::start(threads).await?))
             }
@@ -112,7 +102,6 @@ impl Server {
                 let url = format!("http://{}/whip/bench/lesson", backbone.edges[0]);
                 clients.add(Connection::publish(&url).await?, Some(source), false);
             }
-            #[cfg(feature = "peers")]
             Server::Janus(janus) => janus.publish(source)?,
         }
         Ok(())
@@ -123,7 +112,6 @@ impl Server {
             Server::Edge(backbone) => {
                 Connection::watch(&format!("http://{}/whep/bench/lesson", backbone.edges[0])).await
             }
-            #[cfg(feature = "peers")]
             Server::Janus(janus) => janus.watch().await,
         }
     }
@@ -131,7 +119,6 @@ impl Server {
     fn usage(&self) -> Outcome<Usage> {
         match self {
             Server::Edge(backbone) => backbone.usage(Role::Edge),
-            #[cfg(feature = "peers")]
             Server::Janus(janus) => janus.usage(),
         }
     }

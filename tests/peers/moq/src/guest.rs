@@ -1,4 +1,4 @@
-//! One part of a backbone of moq-relays in a lab that `longspan bench failover --guest` runs: the bench
+//! One part of a backbone of moq-relays in a lab that `longspan-bench failover --guest` runs: the bench
 //! says where; the same faults hit this and Longspan at the same moment.
 
 use std::{
@@ -32,7 +32,7 @@ pub enum Part {
         /// Its relay
         to: SocketAddr,
     },
-    /// Publisher and receiver of `longspan bench border`
+    /// Publisher and receiver of `longspan-bench border`
     Replay {
         /// The publisher's relay
         first: SocketAddr,

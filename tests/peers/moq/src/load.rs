@@ -45,7 +45,7 @@ const FIRST: Duration = Duration::from_secs(30);
 /// How long after the last frame was sent a late one still counts as delivered.
 const LATE: Duration = Duration::from_secs(5);
 /// How old a group may get before the peer gives it up. Nothing is dropped for its age, as in
-/// `longspan bench`.
+/// `longspan-bench`.
 pub const MAX_AGE: Duration = Duration::from_secs(10);
 
 pub const BROADCAST: &str = "bench";
@@ -61,7 +61,7 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// In ms, with the keys of `longspan bench`.
+    /// In ms, with the keys of `longspan-bench`.
     pub fn latency_json(&self) -> Value {
         let ms = |us: u64| (us as f64 / 10.0).round() / 100.0;
         let at = |quantile| ms(self.latency.value_at_quantile(quantile));

@@ -1,7 +1,7 @@
-//! The load of `longspan bench fanout` and `bench chain` against moq-relay: the same frames at the
+//! The load of `longspan-bench fanout` against moq-relay: the same frames at the
 //! same times, publisher and receivers in one process with a UDP socket each, frames counted and
 //! aged in the same way, CPU and memory of the relays read from `/proc` in the same way. Prints one
-//! object with the same keys. `guest` is one part of a backbone in the lab of `bench failover`.
+//! object with the same keys. `guest` is one part of a backbone in the lab of `failover`.
 
 mod guest;
 mod load;
@@ -34,19 +34,7 @@ enum Verb {
         #[command(flatten)]
         load: Load,
     },
-    /// Publisher and receivers at the two ends of a row of relays
-    Chain {
-        /// Relays in a row
-        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
-        hops: u8,
-        #[arg(long, default_value_t = 5)]
-        subscribers: u32,
-        #[command(flatten)]
-        relay: Relay,
-        #[command(flatten)]
-        load: Load,
-    },
-    /// One part of a backbone in a lab, for `longspan bench failover --guest`
+    /// One part of a backbone in a lab, for `longspan-bench failover --guest`
     Guest {
         #[command(flatten)]
         relay: Relay,
@@ -59,21 +47,15 @@ enum Verb {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let (hops, subscribers, relay, load) = match Cli::parse().verb {
+    let (subscribers, relay, load) = match Cli::parse().verb {
         Verb::Fanout {
             subscribers,
             relay,
             load,
-        } => (1, subscribers, relay, load),
-        Verb::Chain {
-            hops,
-            subscribers,
-            relay,
-            load,
-        } => (hops, subscribers, relay, load),
+        } => (subscribers, relay, load),
         Verb::Guest { relay, load, part } => return guest::run(&part, &relay, &load).await,
     };
-    let row = Row::start(&relay, hops)?;
+    let row = Row::start(&relay, 1)?;
     let empty = row.last().rss_bytes;
     let mut usage = Vec::new();
     let seen = load::run(&row, &load, subscribers, || {
@@ -89,7 +71,6 @@ async fn main() -> Result<()> {
     let own_us = after.2.cpu_us - before.2.cpu_us;
     let grown = after.1.rss_bytes.saturating_sub(empty);
     let mut report = figures(&seen, &load, relays_us, own_us);
-    report["hops"] = hops.into();
     report["rss_bytes"] = after.1.rss_bytes.into();
     report["rss_bytes_per_receiver"] = (grown / u64::from(subscribers.max(1))).into();
     report["command"] = std::env::args().collect::<Vec<_>>().join(" ").into();

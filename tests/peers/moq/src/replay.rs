@@ -1,4 +1,4 @@
-//! Publishes the frames that standard input lists and says when each arrives, for `longspan bench border --guest`
+//! Publishes the frames that standard input lists and says when each arrives, for `longspan-bench border --guest`
 //! (`lab/bench/src/border/guest.rs` has the formats).
 
 use std::{io, time::Duration};

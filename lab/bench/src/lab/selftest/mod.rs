@@ -1,4 +1,4 @@
-//! `longspan lab selftest`: checks the emulated network against its configuration, with UDP datagrams between two
+//! `lab selftest`: checks the emulated network against its configuration, with UDP datagrams between two
 //! hosts through the kernel and the TUN devices.
 
 mod load;
@@ -84,7 +84,7 @@ impl Checks {
 /// Runs all checks, or the load test, in a lab.
 pub fn run(options: &Options, context: &Context) -> Outcome {
     if !space::is_inner() {
-        exit(super::run::enter_namespaces()?.into());
+        exit(super::enter_namespaces()?.into());
     }
     let hosts = [("a", "cn-beijing"), ("b", "sg")].map(|(name, region)| {
         Ok(Spec {

@@ -3,6 +3,12 @@
 //!
 //! Each student has two sockets, which is more than one process may usually open. So this process has the chat, and a
 //! second one the viewers.
+//!
+//! * `audience`: viewers that retry and stall as players do.
+//! * `chat`: the members of the room.
+
+mod audience;
+mod chat;
 
 use std::{process::Stdio, time::Duration};
 
@@ -13,11 +19,13 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use crate::{
+use self::{
     audience::{Audience, Counts},
+    chat::{Counters, Members, lower_priority},
+};
+use crate::{
     loopback::{Config, Loopback},
     report,
-    room_log::{counters::Counters, low_priority::lower_priority, members::Members},
     rtmp_publisher::Publisher,
     usage::Usage,
     viewers::{self, Protocol, Server},
@@ -114,8 +122,7 @@ async fn measure(args: &Args, backbone: &Loopback) -> Outcome<Value> {
     wait_for_lesson(&edges[0]).await?;
     // They chat while the students join.
     let assistants = (EDGES as u32, 100.0);
-    let (assistants, _) =
-        Members::join(edges, ROOM, MESSAGE_BYTES, assistants, rand::random).await?;
+    let (assistants, _) = Members::join(edges, ROOM, MESSAGE_BYTES, assistants).await?;
 
     eprintln!(
         "{} students join within {} s",
@@ -126,7 +133,7 @@ async fn measure(args: &Args, backbone: &Loopback) -> Outcome<Value> {
         let per_s = f64::from(students.students) / students.join_seconds as f64;
         let joining = (students.students, per_s);
         let ((class, joined), (sent, early)) = tokio::try_join!(
-            Members::join(edges, ROOM, MESSAGE_BYTES, joining, rand::random),
+            Members::join(edges, ROOM, MESSAGE_BYTES, joining),
             assistants.publish_all(args.rate, students.join_seconds)
         )?;
         let (sent_to_all, mut all) = class.publish_all(args.rate, students.seconds).await?;
@@ -208,7 +215,7 @@ impl Students {
     async fn spawn(&self, edges: &[String]) -> Outcome<Value> {
         let mut command = Command::new("/proc/self/exe");
         command
-            .args(["bench", "-o", "json", "class-viewers"])
+            .args(["-o", "json", "class-viewers"])
             .arg(format!("--students={}", self.students))
             .arg(format!("--hls-percent={}", self.hls_percent))
             .arg(format!("--join-seconds={}", self.join_seconds))

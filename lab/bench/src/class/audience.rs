@@ -19,13 +19,9 @@ const RETRY_OVERLOADED: Duration = Duration::from_secs(10);
 /// What the viewers have experienced.
 #[derive(Default)]
 pub struct Counts {
-    /// Of the frames that were published while their viewer was connected. Earlier ones only fill its buffer.
-    pub bytes: u64,
-    /// Of those that arrived within the viewers' buffer.
-    pub on_time_bytes: u64,
-    /// From the publisher's write to the viewer's read.
+    /// From the publisher's write to the viewer's read, of the frames that were published while their viewer was
+    /// connected. Earlier ones only fill its buffer.
     pub video: Distribution,
-    pub audio: Distribution,
     /// From a viewer's first attempt to its first video frame.
     pub first_frame: Distribution,
     /// The durations of stalls.
@@ -92,7 +88,6 @@ impl Audience {
 
 /// One viewer. Times are in µs since the Unix epoch.
 struct Player {
-    buffer_us: u64,
     /// How long after its publication a frame is played. Each stall adds to it.
     delay_us: u64,
     /// Until the first video frame: when it first connected.
@@ -105,10 +100,8 @@ struct Player {
 
 impl Player {
     fn new(now_us: u64, buffer: Duration) -> Player {
-        let buffer_us = buffer.as_micros() as u64;
         Player {
-            buffer_us,
-            delay_us: buffer_us,
+            delay_us: buffer.as_micros() as u64,
             waiting_since_us: Some(now_us),
             connected_us: now_us,
             has_frames: false,
@@ -119,34 +112,22 @@ impl Player {
 
     fn arrived(&mut self, now_us: u64, arrival: Arrival, counts: &mut Counts) {
         self.has_frames = true;
-        let Some(stamp) = arrival.stamp.or(arrival.audio_stamp) else {
+        let Some(stamp) = arrival.stamp else {
             return;
         };
-        let (is_video, latency_us) = (
-            arrival.stamp.is_some(),
-            now_us.saturating_sub(stamp.sent_us),
-        );
-        if is_video {
-            let expected = self.next_video.replace(stamp.number + 1);
-            counts.lost_frames += stamp.number.saturating_sub(expected.unwrap_or(u64::MAX));
-            if let Some(since_us) = self.waiting_since_us.take() {
-                counts
-                    .first_frame
-                    .record_us(now_us.saturating_sub(since_us));
-                // Playback begins now.
-                self.connected_us = now_us;
-            }
+        let expected = self.next_video.replace(stamp.number + 1);
+        counts.lost_frames += stamp.number.saturating_sub(expected.unwrap_or(u64::MAX));
+        if let Some(since_us) = self.waiting_since_us.take() {
+            counts
+                .first_frame
+                .record_us(now_us.saturating_sub(since_us));
+            // Playback begins now.
+            self.connected_us = now_us;
         }
         if stamp.sent_us < self.connected_us {
             return;
         }
-        counts.bytes += arrival.bytes as u64;
-        if latency_us <= self.buffer_us {
-            counts.on_time_bytes += arrival.bytes as u64;
-        }
-        if !is_video {
-            return counts.audio.record_us(latency_us);
-        }
+        let latency_us = now_us.saturating_sub(stamp.sent_us);
         counts.video.record_us(latency_us);
         if latency_us > self.delay_us {
             counts.stalls.record_us(latency_us - self.delay_us);
@@ -191,12 +172,11 @@ mod tests {
             let arrival = Arrival {
                 bytes: 10,
                 stamp: Some(Stamp { number, sent_us }),
-                audio_stamp: None,
             };
             player.arrived(now_us, arrival, &mut counts);
         }
         player.ended("closed", &mut counts);
-        assert_eq!((counts.bytes, counts.on_time_bytes), (30, 10));
+        assert_eq!(counts.video.count(), 3);
         assert_eq!(counts.first_frame.max(), Duration::from_micros(500));
         assert_eq!(counts.stalls.max(), Duration::from_micros(600));
         assert_eq!((counts.stalls.count(), counts.stalled_viewers), (1, 1));

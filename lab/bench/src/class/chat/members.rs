@@ -13,7 +13,7 @@ use longspan_command::{Failure, Outcome};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     task::JoinSet,
-    time::{sleep, sleep_until, timeout},
+    time::{sleep_until, timeout},
 };
 
 use super::{
@@ -80,14 +80,12 @@ pub struct Joined {
 }
 
 impl Members {
-    /// Joins `count` members at `per_s` members per second, distributed over the edges in turn. `session` returns
-    /// a new session id.
+    /// Joins `count` members at `per_s` members per second, distributed over the edges in turn.
     pub async fn join(
         edges: &[String],
         room: &str,
         filler: usize,
         (count, per_s): (u32, f64),
-        mut session: impl FnMut() -> u128,
     ) -> Outcome<(Members, Joined)> {
         let shared = Arc::new(Shared {
             clock: Instant::now(),
@@ -103,7 +101,7 @@ impl Members {
         for number in 0..count as usize {
             sleep_until(began + Duration::from_secs_f64(number as f64 / per_s)).await;
             let edge = edges[number % edges.len()].clone();
-            let joins = join(shared.clone(), threads.clone(), edge, number, session());
+            let joins = join(shared.clone(), threads.clone(), edge, number);
             let joins = async move {
                 match timeout(JOIN_TIMEOUT, joins).await {
                     Ok(member) => member.map_err(Failure::failed),
@@ -131,11 +129,6 @@ impl Members {
 
     pub fn count(&self) -> usize {
         self.members.len()
-    }
-
-    /// Time since the start, in µs.
-    pub fn now_us(&self) -> u64 {
-        self.shared.now_us()
     }
 
     /// Returns the counters and resets them.
@@ -176,38 +169,13 @@ impl Members {
             let member = &self.members[message as usize % publishers];
             let stamp = began_us + due.as_micros() as u64;
             let body = format!(r#"[{stamp},"{x}"]"#);
-            let sent = member.publish(stamp, &body, "log", None);
+            let sent = member.publish(stamp, &body);
             sent.map_err(Failure::failed)?;
         }
         let wanted = (count, count * self.members.len() as u64);
         self.until(|progress| progress.0 >= wanted.0 && progress.1 >= wanted.1)
             .await;
         Ok((count, self.take()))
-    }
-
-    /// Publishes `bytes` of room state, in keys with `value` bytes.
-    pub async fn fill_state(&self, bytes: usize, value: usize) -> Outcome {
-        let body = format!("\"{}\"", "x".repeat(value));
-        let keys = bytes.div_ceil(value);
-        for key in 0..keys {
-            let member = &self.members[key % self.members.len()];
-            let key = format!("key-{key}");
-            let now = self.shared.now_us();
-            let sent = member.publish(now, &body, "state", Some(&key));
-            sent.map_err(Failure::failed)?;
-            // Stays below the edge's limit of 50 messages per second.
-            sleep(Duration::from_millis(25)).await;
-        }
-        self.until(|progress| progress.0 >= keys as u64).await;
-        let counters = self.take();
-        match counters.ack_count() == keys as u64 {
-            true => Ok(()),
-            false => Err(Failure::failed(format!(
-                "{} of {keys} keys were accepted: {:?}",
-                counters.ack_count(),
-                counters.errors
-            ))),
-        }
     }
 
     async fn until(&self, is: impl Fn((u64, u64)) -> bool) {
@@ -218,19 +186,10 @@ impl Members {
 }
 
 impl Member {
-    fn publish(
-        &self,
-        due_us: u64,
-        body: &str,
-        class: &str,
-        key: Option<&str>,
-    ) -> std::io::Result<()> {
+    fn publish(&self, due_us: u64, body: &str) -> std::io::Result<()> {
         let n = self.n.fetch_add(1, Ordering::Relaxed) + 1;
         self.unanswered().push_back((n, due_us));
-        let key = key.map_or(String::new(), |key| format!(r#","key":"{key}""#));
-        let text = format!(
-            r#"{{"t":"pub","n":{n},"class":"{class}","topic":"bench"{key},"body":{body}}}"#
-        );
+        let text = format!(r#"{{"t":"pub","n":{n},"class":"log","topic":"bench","body":{body}}}"#);
         self.connection.send(&text)
     }
 
@@ -252,11 +211,10 @@ async fn join(
     threads: ReaderThreads,
     edge: String,
     number: usize,
-    session: u128,
 ) -> Result<Arc<Member>, ConnectionError> {
     let began_us = shared.now_us();
     let (connection, rest) = Connection::connect(&edge, &shared.room).await?;
-    connection.hello(session)?;
+    connection.hello(rand::random())?;
     let member = Arc::new(Member {
         connection,
         number,
@@ -276,6 +234,7 @@ mod tests {
         net::TcpListener,
         sync::oneshot,
         task::JoinHandle,
+        time::sleep,
     };
 
     use super::*;
@@ -317,7 +276,7 @@ mod tests {
 
     async fn joined(address: &str) -> Outcome<Members> {
         let edges = [address.to_owned()];
-        let joining = Members::join(&edges, "math", 4, (1, 1.0), || 7);
+        let joining = Members::join(&edges, "math", 4, (1, 1.0));
         joining.await.map(|(members, _)| members)
     }
 

@@ -158,7 +158,6 @@ impl Receiver {
                     self.last_seq = self.last_seq.max(seq);
                     if let Some(stamp) = stamp.filter(|stamp| *stamp >= count_since) {
                         counters.delivered += 1;
-                        counters.delivery.record_us(now.saturating_sub(stamp));
                         counters
                             .arrival
                             .record_us(received_at.saturating_sub(stamp));
@@ -167,7 +166,6 @@ impl Receiver {
                 ServerMessage::Ack { n } => {
                     if let Some(due) = self.member.answered(n) {
                         counters.ack.record_us(now.saturating_sub(due));
-                        counters.acks.push((due, now));
                     }
                 }
                 ServerMessage::Gap { to, .. } => {

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::super::report::Distribution;
+use crate::report::Distribution;
 
 #[derive(Default)]
 pub struct Counters {
-    /// From the time at which a message was due until a member has processed it.
-    pub delivery: Distribution,
-    /// Until the message has reached the socket of the member: the members share the cores with the edges.
+    /// From the time at which a message was due until it has reached the socket of a member: the members
+    /// share the cores with the edges.
     pub arrival: Distribution,
     /// Until the publisher has the ack.
     pub ack: Distribution,
-    /// By message: when it was due and when it was acked, in µs of `Shared::now_us`.
-    pub acks: Vec<(u64, u64)>,
     /// From the start of the connection until the whole state has arrived.
     pub join: Distribution,
     /// Delivered messages.
@@ -32,10 +29,8 @@ pub struct Counters {
 
 impl Counters {
     pub fn add(&mut self, other: &Counters) {
-        self.delivery.add(&other.delivery);
         self.arrival.add(&other.arrival);
         self.ack.add(&other.ack);
-        self.acks.extend(&other.acks);
         self.join.add(&other.join);
         self.delivered += other.delivered;
         self.gaps += other.gaps;
@@ -53,10 +48,6 @@ impl Counters {
 
     /// Messages that were acked or refused.
     pub fn answered(&self) -> u64 {
-        self.ack_count() + self.errors.values().sum::<u64>()
-    }
-
-    pub fn ack_count(&self) -> u64 {
-        self.ack.count()
+        self.ack.count() + self.errors.values().sum::<u64>()
     }
 }
