@@ -7,16 +7,15 @@ const { problems } = await load("dashboard/problems.ts");
 
 const node = (id, state = "up", more = {}) => ({ id, state, region: id.split("-")[0], role: "relay", override: null, down_ms: null, attached: [], ...more });
 const link = (from, to, more = {}) => ({
-  from, to, net: "internet", up: true, neighbours: true, since_ms: 0, rtt_ms: 50, usual_rtt_ms: 50, loss: 0, jitter_ms: 1,
+  from, to, net: "internet", up: true, state: "ok", neighbours: true, since_ms: 0, rtt_ms: 50, usual_rtt_ms: 50, loss: 0, jitter_ms: 1,
   rate_mbps: 1, capacity_mbps: 200, full: false, overrides: [], ...more,
 });
 
-test("a link is judged by its loss, and by its round trip beside the usual one", () => {
+test("a link is judged by its state and loss, and by its round trip beside the usual one", () => {
   const of = (more) => [linkState(link("a", "b", more)), linkLevel(link("a", "b", more))];
   assert.deepEqual(of({}), ["up", "ok"]);
-  assert.deepEqual(of({ loss: 0.019 }), ["up", "ok"]);
-  assert.deepEqual(of({ loss: 0.02 }), ["lossy", "warn"]);
-  assert.deepEqual(of({ loss: 0.1 }), ["lossy", "bad"]);
+  assert.deepEqual(of({ state: "lossy", loss: 0.02 }), ["lossy", "warn"]);
+  assert.deepEqual(of({ state: "lossy", loss: 0.1 }), ["lossy", "bad"]);
   assert.deepEqual(of({ rtt_ms: 65 }), ["up", "ok"]);
   assert.deepEqual(of({ rtt_ms: 66 }), ["slow", "warn"]);
   // Some ms more on a short link are nothing.
@@ -58,7 +57,7 @@ test("a node that is down is one problem, not one for each of its links", () => 
   const nodes = knownNodes([node("bj-1"), node("hk-1", "down"), node("sg-1")]);
   const links = [
     link("bj-1", "hk-1", { up: false }), link("hk-1", "bj-1", { up: false }), link("hk-1", "sg-1", { up: false }),
-    link("bj-1", "sg-1", { loss: 0.05 }), link("sg-1", "bj-1"), link("sg-1", "old-1"), link("sg-1", "bj-1", { net: "leased", neighbours: false, up: false }),
+    link("bj-1", "sg-1", { state: "lossy", loss: 0.05 }), link("sg-1", "bj-1"), link("sg-1", "old-1"), link("sg-1", "bj-1", { net: "leased", neighbours: false, up: false }),
   ];
   const found = pairs(links, nodes);
   assert.deepEqual(found.map(({ a, b, level, links }) => [a, b, level, links.length]), [["bj-1", "sg-1", "warn", 2]]);
@@ -77,9 +76,9 @@ test("many links with the same fault are one problem", () => {
   assert.equal(told(links.slice(1)).length, 5);
 });
 
-test("CPU and bitrate are those of nodes and links that are up, in any release", () => {
+test("CPU and bitrate are those of nodes and links that are up", () => {
   const of = (state, status) => cpuPercent(node("a", state, { status }));
-  assert.deepEqual([of("up", { cpu_percent: 0 }), of("up", { load: { cpu_percent: 40 } })], [0, 40]);
+  assert.deepEqual([of("up", { cpu_percent: 0 }), of("up", { cpu_percent: 40 })], [0, 40]);
   assert.deepEqual([of("up", { cpu_percent: null, load: null }), of("down", { cpu_percent: 9 })], [null, null]);
   assert.deepEqual([...sentMbps([link("a", "b"), link("a", "c"), link("a", "d", { up: false })])], [["a", 2]]);
 });

@@ -18,8 +18,7 @@ test("a whole response is cut into pages, and none is empty", async () => {
   assert.deepEqual([first.draw(), second.draw(), second.next], [[0, 50], [50, 50], null]);
 });
 
-test("only an unknown route means an older controller", () => {
-  assert.match(explain({ status: 404, message: "no such route: /api/v1/classes" }), /older release/);
+test("a refusal is shown with its message", () => {
   assert.equal(explain({ status: 404, message: "tenant x not found" }), "Request failed: tenant x not found");
 });
 

@@ -45,14 +45,13 @@ test("one member's changes keep their order", async () => {
   assert.deepEqual(await update(), ["anna false false"]);
 });
 
-test("failures and unreached edges are shown; an older edge only where nothing else has an effect", async () => {
+test("failures and unreached edges are shown", async () => {
   const shownAfter = async (answer) => {
     const { moderation, shown } = start(answer);
     await moderation.callOnStage("anna");
     await moderation.remove("anna");
     return shown;
   };
-  assert.deepEqual(await shownAfter(() => Promise.reject({ code: "unsupported" })), ["Could not remove anna. The server does not support this yet."]);
   assert.match((await shownAfter(() => Promise.reject({ code: "unavailable" })))[0], /^Could not change the permissions of anna\. The server is unavailable/);
   assert.match((await shownAfter(async () => ({ unreached: [{ edge: "sg-1" }, { edge: "hk-2" }] })))[0], /sg-1, hk-2/);
 });

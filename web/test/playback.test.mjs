@@ -7,7 +7,7 @@ const edge = (region, transport, views, fast_starts, stalled) => ({ region, stat
 
 test("edges count by their views, and the least smooth part comes first", () => {
   const nodes = [edge("sg", "webrtc", 6, 6, 0), edge("sg", "webrtc", 2, 0, 2), edge("hk", "hls", 1, 0, 3), edge("hk", "mp4", 0, 0, 1),
-    { region: "older", status: {} }, { region: "down", status: null }];
+    { region: "idle", status: { views: [] } }, { region: "down", status: null }];
   assert.deepEqual(playback(nodes, (region, transport) => `${region} ${transport}`), [
     { name: "hk hls", views: 1, smooth: 0, fast: 0 }, { name: "sg webrtc", views: 8, smooth: 0.75, fast: 0.75 }]);
 });

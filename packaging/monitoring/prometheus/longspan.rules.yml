@@ -60,16 +60,6 @@ groups:
           description: UDP is blocked or performs worse, so packet loss causes more delay. Run `longspan netcheck` on both hosts.
           runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
 
-      # For older nodes, which report no state.
-      - alert: LongspanLinkDegraded
-        expr: longspan_link_loss_ratio > 0.02 and longspan_link_up == 1 unless ignoring(state) longspan_link_state
-        for: 10m
-        labels: { severity: warning }
-        annotations:
-          summary: Link from {{ $labels.from }} to {{ $labels.to }} has {{ $value | humanizePercentage }} packet loss
-          description: Streams use a better path where one exists. Contact the network provider; raise the link's cost if it persists.
-          runbook: docs/operator/troubleshooting.md#a-link-is-down-or-degraded
-
       - alert: LongspanNoLeader
         expr: absent(longspan_leader == 1)
         for: 30s

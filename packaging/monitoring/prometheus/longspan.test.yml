@@ -63,14 +63,13 @@ tests:
     input_series:
       - { series: 'longspan_link_up{from="a",to="b",net="public"}', values: '1x20 0x40 1x40' }
       - { series: 'longspan_link_up{from="b",to="a",net="public"}', values: '1x100' }
-      - { series: 'longspan_link_loss_ratio{from="b",to="a",net="public"}', values: '0x20 0.05x80' }
     promql_expr_test:
       - expr: &links 'count by (alertname, from) (ALERTS{alertstate="firing",alertname=~"LongspanLink.*"})'
         eval_time: 7m
         exp_samples: [{ labels: '{alertname="LongspanLinkDown",from="a"}', value: 1 }]
       - expr: *links
         eval_time: 20m
-        exp_samples: [{ labels: '{alertname="LongspanLinkDegraded",from="b"}', value: 1 }]
+        exp_samples: []
 
   - name: link states
     interval: 15s

@@ -45,8 +45,6 @@ async function list(fetch: Fetch, url: string, room: string, token: string | und
   rtt.sample(performance.now() - began, REQUEST_ROUND_TRIPS);
   if (response.ok) return await response.json() as Listed[];
   const { code, message } = await refusal(response);
-  // An older edge, which does not steer.
-  if (code === "unknown_path") return [];
   throw new LongspanError(code, message);
 }
 

@@ -7,7 +7,7 @@ import { LongspanError } from "./error.js";
 import { Emitter } from "./media/emitter.js";
 import { type Presence, presenceOf } from "./presence.js";
 import { Damaged, Files, type RecordingsOptions, Refused } from "./replay/files.js";
-import { gapsAt, hasEnded, type Manifest, type Outline, positionAt, streamsAt } from "./replay/manifest.js";
+import { gapsAt, type Manifest, type Outline, positionAt, streamsAt } from "./replay/manifest.js";
 import { MessageCursor, type MessageEvent } from "./replay/messages.js";
 import { Pages } from "./replay/pages.js";
 import { Track } from "./replay/track.js";
@@ -104,7 +104,7 @@ export class Replay extends Emitter<ReplayEvent> {
   /** It grows until the recording is complete. */
   get end(): number { return this.manifest?.ended_ms ?? 0; }
   /** The recording has ended, and grows no more. It may have gaps. */
-  get isComplete(): boolean { return this.manifest ? hasEnded(this.manifest) : false; }
+  get isComplete(): boolean { return this.manifest?.has_ended ?? false; }
   /** The room's keyed state at `time`. */
   get state(): ReadonlyMap<string, Entry> { return this.cursor.state; }
   get presence(): Presence { return presenceOf(this.state); }
@@ -160,7 +160,7 @@ export class Replay extends Emitter<ReplayEvent> {
     return parts ? [...parts, { stream: null, start, end, url: "chat.txt" }].map((it) => ({ ...it, url: new URL(it.url, files.url).href })) : [];
   }
 
-  /** It is empty at an edge of an earlier release. */
+  /** It is empty if the edge cannot read it. */
   async outline(): Promise<Outline> {
     return this.files.text("outline.json", this.closing.signal).then((text) => JSON.parse(text) as Outline, (error: unknown) => {
       if (error instanceof Damaged) return { slides: [], polls: [], languages: [] };

@@ -23,7 +23,7 @@ export interface Permissions {
   reset?: boolean;
 }
 
-/** A change that is stored. The `unreached` edges enforce it when they reach a controller again, or are upgraded. */
+/** A change that is stored. The `unreached` edges enforce it when they reach a controller again. */
 export interface Applied { unreached: { edge: string; reason: string }[] }
 
 /** An identity with a session in the room, at any edge and by any protocol. */
@@ -34,7 +34,7 @@ const ANSWER_MS = 8_000;
 /** Most edges that one request is sent to. */
 const MAX_ATTEMPTS = 3;
 
-/** All methods reject with a `LongspanError`. Its code is `unsupported` if the edges are too old for room control. */
+/** All methods reject with a `LongspanError`. */
 export class RoomAdmin {
   private urls: string[];
 
@@ -85,13 +85,12 @@ export class RoomAdmin {
         const response = await fetch(`${httpOf(edge)}/api/v1/rooms/${route}${query}`, { ...init, headers, signal: requestTimeout(ANSWER_MS) });
         if (response.ok) return (response.status === 204 ? { unreached: [] } : await response.json()) as T;
         const { status, code, message } = await refusal(response);
-        if (code === "unknown_path") continue;
         failure = new LongspanError(code, message, undefined, status >= 500 || failure !== undefined);
         if (status < 500) break;
       } catch (error) {
         failure = new LongspanError("no_answer", `no response from ${edge} (${(error as Error).message})`, undefined, true);
       }
     }
-    throw failure ?? new LongspanError("unsupported", "no edge supports room control");
+    throw failure ?? new LongspanError("no_answer", "no edge URL was given");
   }
 }

@@ -24,9 +24,8 @@ test("without any response the order of the list stays", async () => {
   assert.deepEqual(await find(listOf(A, B), { [A]: silent, [B]: down }, { timeoutMs: 1 }), [A, B]);
 });
 
-test("an edge that names no others, or is too old to, is used itself", async () => {
+test("an edge that names no others is used itself", async () => {
   assert.deepEqual(await find(listOf()), ["https://any.test"]);
-  assert.deepEqual(await find(Response.json({ error: "unknown_path" }, { status: 404 })), ["https://any.test"]);
 });
 
 test("a refusal is reported with its code", async () => {

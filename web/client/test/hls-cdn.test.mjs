@@ -91,14 +91,12 @@ test("a path is switched on time, and no request waits for a renewal", async (t)
   assert.deepEqual(it.changes, [true, false]);
 });
 
-for (const [name, first] of [["a room without a CDN", [200, `{"cdn":null}`]], ["an older edge", [404]]]) {
-  test(`${name} is asked only once`, async (t) => {
-    const it = await world(t, first);
-    await it.pass(1e6);
-    await it.uses(AT_EDGE);
-    assert.deepEqual([it.pending(), it.changes], [[], []]);
-  });
-}
+test("a room without a CDN is asked only once", async (t) => {
+  const it = await world(t, [200, `{"cdn":null}`]);
+  await it.pass(1e6);
+  await it.uses(AT_EDGE);
+  assert.deepEqual([it.pending(), it.changes], [[], []]);
+});
 
 test("a CDN that fails is left for a time, unless the edge fails too", async (t) => {
   const it = await world(t);

@@ -101,7 +101,7 @@ export class RecordedEdge {
       return { stream, playlist: `streams/${stream}/index.m3u8`, duration_ms: 1_000 * segments.length, spans, parts };
     });
     const gaps = [...this.#omitted].map((it) => it.split("/")).map(([stream, second]) => ({ stream, start_ms: START + 1_000 * second, end_ms: START + 1_000 * second + 1_000 }));
-    return { version: 1, started_ms: START, ended_ms: START + LENGTH, is_complete: true, messages: { page_ms: PAGE_MS, pages: LENGTH / PAGE_MS }, streams, gaps };
+    return { version: 1, started_ms: START, ended_ms: START + LENGTH, has_ended: true, is_complete: true, messages: { page_ms: PAGE_MS, pages: LENGTH / PAGE_MS }, streams, gaps };
   }
 }
 

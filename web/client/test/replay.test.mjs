@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { Files } from "../dist/replay/files.js";
-import { continues, hasEnded, positionAt, streamsAt } from "../dist/replay/manifest.js";
+import { continues, positionAt, streamsAt } from "../dist/replay/manifest.js";
 import { MessageCursor, parsePage } from "../dist/replay/messages.js";
 import { parsePlaylist } from "../dist/replay/playlist.js";
 
@@ -30,11 +30,6 @@ test("positions stay valid while a stream grows, but not when a segment is omitt
   assert.ok(continues(before, streamOf([0, 8_000, 0], [20_000, 22_000, 8_000])));
   assert.ok(!continues(before, streamOf([0, 2_000, 0], [4_000, 12_000, 2_000])));
   assert.ok(!continues(before, streamOf([2_000, 12_000, 0])));
-});
-
-test("a recording with gaps has ended, too", () => {
-  const manifests = [{ has_ended: true, is_complete: false }, { has_ended: false, is_complete: false }, { is_complete: true }];
-  assert.deepEqual(manifests.map(hasEnded), [true, false, true]);
 });
 
 test("a CDN that does not forward a recording is left for the edge", async (t) => {

@@ -1,4 +1,4 @@
-// `RoomAdmin` against edges that are old, cut off or strict.
+// `RoomAdmin` against edges that are cut off or strict.
 
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
@@ -8,7 +8,6 @@ import { RoomAdmin } from "../dist/index.js";
 
 const ANSWERS = {
   good: [200, { unreached: [{ edge: "sg", reason: "timeout" }] }],
-  old: [404, { error: "unknown_path", message: "no route" }],
   alone: [503, { error: "unavailable", message: "no controller" }],
   strict: [403, { error: "forbidden", message: "no grant" }],
 };
@@ -41,7 +40,7 @@ test("each method has its route", async (t) => {
 
 test("a request goes to the next edge unless it is refused", async (t) => {
   for (const [edges, expected] of [
-    [["dead", "alone", "good"], "done"], [["old", "good"], "done"], [["old", "old"], "unsupported false"], [["alone", "old"], "unavailable true"],
+    [["dead", "alone", "good"], "done"], [["alone"], "unavailable true"], [[], "no_answer false"],
     [["strict", "good"], "forbidden false"], [["dead", "dead", "dead", "good"], "no_answer true"],
   ]) {
     const { admin } = await start(t, ...edges);

@@ -260,7 +260,7 @@ test("a distant publisher whose round trip is known opens one session", () => {
   }
 });
 
-test("a publisher ends up in the session that was answered last, to which an older edge has given the stream", () => {
+test("a publisher ends up in the session that was answered last, which may have taken the stream", () => {
   const race = (worksWhen, distances) => start({ worksWhen }, ({ distance }) => Object.assign(distance, distances)).run(60_000);
   const far = { [A]: 600, [B]: 600, [C]: 600 };
   const publisher = race("connected", far);

@@ -1,6 +1,6 @@
 // The hosts and ports that a school's firewall should allow.
 
-import { ApiError, get } from "../shared/http";
+import { get } from "../shared/http";
 import { t } from "./text";
 
 /** An edge's `/ports`. */
@@ -8,27 +8,23 @@ interface Ports { udp: number | null; addresses: string[]; turn: boolean; ice_se
 
 export interface Edge {
   url: string;
-  /** Absent for an older edge. */
+  /** Absent if the edge is unreachable. */
   ports?: Ports;
-  isUnreachable?: boolean;
 }
 
 /** All edges, since a class may move to any of them, and `own` first. */
 export async function findEdges(own: string): Promise<Edge[]> {
   const listed = await get<{ http: string }[]>(`${own}/edges`).catch(() => []);
   const urls = new Set([own, ...listed.map(({ http }) => http).filter(Boolean)]);
-  return Promise.all([...urls].map((url) => get<Ports>(`${url}/ports`).then(
-    (ports) => ({ url, ports }),
-    (error) => ({ url, isUnreachable: !(error instanceof ApiError) || error.status === 0 }),
-  )));
+  return Promise.all([...urls].map((url) => get<Ports>(`${url}/ports`).then((ports) => ({ url, ports }), () => ({ url }))));
 }
 
-export function rules({ url, ports, isUnreachable }: Edge): string {
+export function rules({ url, ports }: Edge): string {
   const { hostname, port, protocol } = new URL(url);
   return [
     t("required", `${hostname}:${port || (protocol === "https:" ? 443 : 80)}`),
     ports?.turn && t("withTurn"),
-    isUnreachable && t("unreachable"),
+    !ports && t("unreachable"),
     ports?.udp && t("recommended", `${hostname}:${ports.udp}`),
     ports?.addresses.length && t("addresses", ports.addresses.join(", ")),
     ports?.ice_servers.length && t("relays", ports.ice_servers.join(", ")),

@@ -6,7 +6,7 @@ import type { Hop, Switch } from "./path";
 export interface EdgeInfo {
   id: string; region: string; country: string; city: string;
   lat: number; lon: number; http: string; rtmp: string;
-  /** It has answered the request for the list. Older edges do not say so. */
+  /** It has answered the request for the list. */
   current?: boolean;
   /** It is in the user's own network. */
   local?: boolean;
@@ -18,14 +18,14 @@ export interface StreamInfo {
 }
 export interface RoomInfo {
   room: string; edge: string; region: string; streams: StreamInfo[]; members: number;
-  /** The ID of the recording in progress. Older edges do not say. */
-  recording?: string | null;
+  /** The ID of the recording in progress. */
+  recording: string | null;
   /** No edge is known to record it now. */
-  recording_interrupted?: boolean;
-  /** Newcomers get HLS from the room's CDN. Older edges do not say. */
-  cdn?: boolean;
-  p2p?: boolean;
-  prefers_webrtc?: boolean;
+  recording_interrupted: boolean;
+  /** Newcomers get HLS from the room's CDN. */
+  cdn: boolean;
+  p2p: boolean;
+  prefers_webrtc: boolean;
 }
 export interface NodeInfo { id: string; role: string; region: string; lat: number; lon: number; up: boolean }
 export interface LinkInfo { from: string; to: string; up: boolean; rtt_ms: number | null }

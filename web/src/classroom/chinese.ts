@@ -65,7 +65,7 @@ export const chinese: Record<Key, string> = {
   muteChat: "禁言", unmuteChat: "解除禁言", chatMuted: "已禁言", chatMutedYou: "老师已将你禁言", expel: "移出课堂",
   end: "下课", endTitle: "为所有人结束课堂？", endHint: "所有人（包括你）都将断开连接，房间将关闭一小时。",
   "failed.permit": "无法更改{0}的权限。", "failed.remove": "无法移出{0}。", "failed.end": "无法结束课堂。",
-  "failed.unsupported": "服务器尚不支持此操作。", "failed.unavailable": "服务器暂时不可用，请重试。",
+  "failed.unavailable": "服务器暂时不可用，请重试。",
   unreached: "以下边缘节点无法连接，操作对其用户暂未生效：{0}。",
   "refusal.room_ended": "课堂已结束。", "refusal.removed": "你已被移出课堂。如需返回，请索取新的链接。",
   "refusal.banned": "你已被暂时禁止进入此课堂。", "refusal.muted": "老师已关闭你的音频和视频。",

@@ -63,7 +63,7 @@ export const english = {
   muteChat: "Mute chat", unmuteChat: "Unmute chat", chatMuted: "chat muted", chatMutedYou: "Your chat is muted", expel: "Remove from class",
   end: "End class", endTitle: "End the class for everyone?", endHint: "Everyone is disconnected, including you. The room stays closed for an hour.",
   "failed.permit": "Could not change the permissions of {0}.", "failed.remove": "Could not remove {0}.", "failed.end": "Could not end the class.",
-  "failed.unsupported": "The server does not support this yet.", "failed.unavailable": "The server is unavailable. Try again.",
+  "failed.unavailable": "The server is unavailable. Try again.",
   unreached: "Not in effect yet for users of these edges, which could not be reached: {0}.",
   "refusal.room_ended": "The class has ended.", "refusal.removed": "You were removed from the class. Ask for a new link to return.",
   "refusal.banned": "You are temporarily banned from this class.", "refusal.muted": "The teacher has turned off your audio and video.",

@@ -11,7 +11,6 @@ const CAUSES: [codes: RegExp, text: Key][] = [
   [/^conflict$/, "failed.conflict"],
   [/rate_limited$|^(busy|queue_full|too_many_unanswered|passed_over)$/, "failed.busy"],
   [/^(too_long|slides_too_large)$/, "failed.tooLarge"],
-  [/^unsupported$/, "failed.unsupported"],
   [/^(unavailable|no_answer|closed|session_expired|log_lost)$/, "failed.unavailable"],
 ];
 

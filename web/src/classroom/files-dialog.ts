@@ -16,7 +16,6 @@ export const listOf = (links: FileLink[]) => h("ul", { class: "people" }, ...lin
 /** Why a recording cannot be listed or played. */
 export function replayProblem({ code, message }: LongspanError): string {
   if (code === "unknown_recording") return t("replay.unknown");
-  if (code === "unsupported") return t("failed.unsupported");
   return code === "forbidden" || code.startsWith("token_") ? t("replay.denied") : t("replay.failed", failureText({ code, message }));
 }
 

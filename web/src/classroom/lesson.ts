@@ -233,7 +233,7 @@ export class Lesson implements LessonContext {
     const name = userToken === null ? "" : nameIn(userToken);
     if (!name || !this.log || this.introduced === this.log) return;
     this.introduced = this.log;
-    // An edge of an earlier release refuses it.
+    // Without a name the others see the identity.
     if (schema.nameOf(this.liveState, this.me) !== name) this.client?.publish(schema.introduce(this.me)).catch(() => {});
   }
 

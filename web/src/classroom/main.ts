@@ -197,7 +197,7 @@ function follow(): void {
 
 function setRoom(update: api.RoomInfo): void {
   if (room?.recording !== update.recording || room?.recording_interrupted !== update.recording_interrupted) lesson.update();
-  cdn = (room?.room !== update.room || cdn) && update.cdn === true;
+  cdn = (room?.room !== update.room || cdn) && update.cdn;
   // The controller's page shows the age of frames, which WebRTC does not carry.
   if (room?.room !== update.room || room.edge !== update.edge) prefersWebrtc = update.prefers_webrtc === true && !onController;
   room = update;

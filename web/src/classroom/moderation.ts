@@ -82,14 +82,14 @@ export class Moderation {
 
   private async permit(member: string, permissions: Permissions): Promise<boolean> {
     const lane = [...member].reduce((sum, it) => sum + it.charCodeAt(0), 0) % LANES;
-    const send = () => this.request(t("failed.permit", this.lesson.nameOf(member)), (admin) => admin.permit(member, permissions), ["unsupported"]);
+    const send = () => this.request(t("failed.permit", this.lesson.nameOf(member)), (admin) => admin.permit(member, permissions));
     const sent = Promise.resolve(this.lanes.get(lane)).then(send);
     this.lanes.set(lane, sent);
     return sent;
   }
 
-  /** Returns whether it succeeded. `ignored`: the codes of errors that are not shown. */
-  private async request(failed: string, send: (admin: RoomAdmin) => Promise<Applied>, ignored: string[] = []): Promise<boolean> {
+  /** Returns whether it succeeded. */
+  private async request(failed: string, send: (admin: RoomAdmin) => Promise<Applied>): Promise<boolean> {
     if (!this.admin) return false;
     const report = this.reporter();
     try {
@@ -99,7 +99,7 @@ export class Moderation {
     } catch (error) {
       const { code } = error as LongspanError;
       // The page says itself that the class has ended.
-      if (code !== "room_ended" && !ignored.includes(code)) report(`${failed} ${failureText(error as LongspanError)}`);
+      if (code !== "room_ended") report(`${failed} ${failureText(error as LongspanError)}`);
       return false;
     }
   }

@@ -32,7 +32,7 @@ export class Recordings {
     byId("list").addEventListener("click", () => void showFiles(t("recordings"), listRecordings(source()).then((all) => all.map((it) => this.linkTo(it)))));
   }
 
-  /** `recording`: the ID of the one in progress; undefined if the edge does not say. */
+  /** `recording`: the ID of the one in progress; undefined while the room is not known. */
   draw(recording: string | null | undefined, isInterrupted: boolean): void {
     const { lesson, button } = this;
     if (recording && !this.isRecording) lesson.announce(t("recordedNews"));

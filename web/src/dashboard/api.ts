@@ -21,9 +21,8 @@ export interface Node extends NodeInfo {
   down_ms: number | null;
   status: {
     subscriptions: number; tracks: number; relays: number; edges: number;
-    /** Nodes before 0.3.0 report their CPU only in `load`, which relays lack. */
-    cpu_percent?: number | null; load: { cpu_percent: number; bps: number } | null;
-    views?: { transport: string; views: number; fast_starts: number; stalled: number }[];
+    cpu_percent: number | null; load: { bps: number } | null;
+    views: { transport: string; views: number; fast_starts: number; stalled: number }[];
   } | null;
   edges: number; rooms: number; members: number; viewers: number; publishers: number;
   groups: { group: string; role: string }[]; leads: number;
@@ -35,7 +34,7 @@ export interface Link {
   from: string; to: string; net: string; up: boolean; neighbours: boolean; since_ms: number;
   rtt_ms: number | null; usual_rtt_ms: number | null; jitter_ms: number | null; loss: number | null;
   rate_mbps: number; capacity_mbps: number; full: boolean; overrides: Override[];
-  /** Older nodes report no state and no estimate. */
+  /** `state` and `transport` are null while it is down. */
   state: string | null; estimated_mbps: number | null; transport: string | null; overloaded: boolean;
 }
 

@@ -50,7 +50,6 @@ export const chinese: Record<Key, string> = {
   classes: "课程", recordings: "录制", tenants: "租户", usage: "用量", tenant: "租户", firstDay: "开始日期", lastDay: "结束日期",
   groupBy: "分组", load: "查询", back: "返回", next: "下一页", page: "第 {0} 页", retry: "重试",
   historyDown: "此列表暂时不可用，正在进行的课程不受影响。控制器报告：{0}",
-  olderController: "主控制器的版本较旧，不支持此列表。请升级所有控制器。",
   started: "开始时间", endReason: "结束原因", participants: "参与者", participantMinutes: "参与分钟数", attendance: "考勤",
   "class.live": "进行中", "class.complete": "已结束", "class.incomplete": "已结束，考勤不完整", "class.confined": "已结束，考勤受数据驻留限制",
   identity: "身份标识", name: "姓名", firstJoined: "首次加入", lastLeft: "最后离开", joins: "加入次数",

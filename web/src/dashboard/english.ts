@@ -48,7 +48,6 @@ export const english = {
   classes: "Classes", recordings: "Recordings", tenants: "Tenants", usage: "Usage", tenant: "Tenant", firstDay: "First day", lastDay: "Last day",
   groupBy: "Group by", load: "Load", back: "Back", next: "Next", page: "Page {0}", retry: "Retry",
   historyDown: "This list is unavailable at the moment. Running classes are not affected. The controller reports: {0}",
-  olderController: "The leader runs an older release that does not have this list. Upgrade all controllers.",
   started: "Started", endReason: "End reason", participants: "Participants", participantMinutes: "Participant minutes", attendance: "Attendance",
   "class.live": "in progress", "class.complete": "ended", "class.incomplete": "ended, attendance incomplete", "class.confined": "ended, attendance confined by residency",
   identity: "Identity", name: "Name", firstJoined: "First joined", lastLeft: "Last left", joins: "Joins",

@@ -10,8 +10,7 @@ export const worst = (levels: Level[]): Level => ORDER[Math.max(0, ...levels.map
 export type NodeState = Node["state"] | "gone" | "stopped";
 export type LinkState = "up" | "down" | "cordoned" | "lossy" | "congested" | "policed" | "overloaded" | "tcp" | "slow" | "unsteady" | "full";
 
-/** Loss that viewers notice on a long link, and loss at which streams leave it. */
-const LOSS_WARN = 0.02;
+/** Loss at which streams leave a link. */
 const LOSS_BAD = 0.1;
 /** A round trip is high when it exceeds the usual one by this share, and by this many ms beside the jitter. */
 const SLOW_SHARE = 0.3;
@@ -51,8 +50,7 @@ export const refusesTable = ({ table_sent, table_refused }: Pick<KnownNode, "tab
 const currentStatus = ({ status, state }: KnownNode) => (["down", "gone", "stopped", "revoked"].includes(state) ? null : status);
 
 export function cpuPercent(node: KnownNode): number | null {
-  const status = currentStatus(node);
-  return status?.cpu_percent ?? status?.load?.cpu_percent ?? null;
+  return currentStatus(node)?.cpu_percent ?? null;
 }
 
 /** To and from an edge's users. */
@@ -71,7 +69,7 @@ export function sentMbps(links: Link[]): Map<string, number> {
 export function linkState(link: Link): LinkState {
   if (link.overrides.some(({ kind }) => kind === "cordon")) return "cordoned";
   if (!link.up) return "down";
-  const state = link.state ?? ((link.loss ?? 0) >= LOSS_WARN ? "lossy" : "ok");
+  const { state } = link;
   if (state === "lossy" || state === "congested" || state === "policed") return state;
   if (link.overloaded) return "overloaded";
   if (link.transport === "tcp") return "tcp";

@@ -12,7 +12,6 @@ const FIELDS = ["tenant", "room", "actor", "from", "to", "by"] as const;
 export const isHistory = (tab: string): tab is HistoryName => Object.hasOwn(HISTORY, tab);
 
 export function explain({ status, message }: Pick<ApiError, "status" | "message">): string {
-  if (status === 404 && message.startsWith("no such route")) return t("olderController");
   return t(status === 503 ? "historyDown" : "refused", message);
 }
 

@@ -18,7 +18,7 @@ export interface View {
   groups: Group[];
   overrides: ListedOverride[];
   events: Event[];
-  /** Null until it is known, and with an older controller. */
+  /** Null until it is known. */
   spending: Spending | null;
   /** Of the database for history; the same applies. */
   database: { state: string; problem: string | null } | null;

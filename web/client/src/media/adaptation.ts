@@ -30,9 +30,6 @@ export class Adaptation {
   private readonly alarm = new Alarm(() => void this.probe());
   private readonly stop = new AbortController();
   private reported = MAIN;
-  /** False at an edge of an older release, which has neither probes nor audio only. */
-  private isSupported = true;
-  private hasAsked = false;
   private layersAt = -Infinity;
 
   constructor(private readonly host: AdaptationHost) {}
@@ -41,7 +38,7 @@ export class Adaptation {
 
   /** The user's choice, which overrides the measurements. */
   set audioOnly(isChosen: boolean) {
-    this.choice.choose(isChosen && this.isSupported ? AUDIO_ONLY : MAIN);
+    this.choice.choose(isChosen ? AUDIO_ONLY : MAIN);
     this.apply();
   }
 
@@ -57,8 +54,6 @@ export class Adaptation {
   }
 
   waited(ms: number, bytes: number): void {
-    this.askSupport();
-    if (!this.isSupported) return;
     this.choice.waited(ms, bytes);
     // After the media in these bytes was counted.
     queueMicrotask(() => {
@@ -85,15 +80,7 @@ export class Adaptation {
     this.alarm.set(this.choice.probeAt);
     if (!this.hasSwitched) return;
     this.reported = this.choice.current;
-    if (this.reported === AUDIO_ONLY) this.askSupport();
     this.host.changed();
-  }
-
-  /** Finds out once whether the edge has audio only. If not, a switch would interrupt playback for nothing. */
-  private askSupport(): void {
-    if (this.hasAsked) return;
-    this.hasAsked = true;
-    this.download(0).catch(() => {});
   }
 
   private async probe(): Promise<void> {
@@ -131,11 +118,6 @@ export class Adaptation {
     const began = performance.now();
     const response = await fetch(url, { signal: timeoutSignal(REQUEST_MS) });
     await response.arrayBuffer();
-    if (response.status === 404 || response.status === 405) {
-      this.isSupported = false;
-      this.choice.choose(MAIN);
-      this.apply();
-    }
     if (!response.ok) throw new Error(`HTTP ${response.status}`);
     return performance.now() - began;
   }

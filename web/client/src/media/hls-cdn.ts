@@ -53,7 +53,7 @@ export class HlsCdn extends HlsEdges {
       this.renewAt = at + RETRY_MS;
       return;
     }
-    // An older edge does not know the file. One that refuses the viewer says why at the next request.
+    // An edge that refuses the viewer says why at the next request.
     const lease = answer.status === 200 ? leaseIn(answer.body) : null;
     this.lease = lease && { ...lease, at };
     if (lease) this.renewAt = at + lease.renew_in_ms;

@@ -15,8 +15,6 @@ interface ViewerState { edge: string | undefined; transport: string | null; want
 export class PlaybackReporter {
   readonly counts = new PlaybackCounts(performance.now());
   readonly view = new ViewFacts(performance.now());
-  /** Edges of an older release, which accept no reports. */
-  private readonly withoutReports = new Set<string>();
   /** Kept because a page that is being left cannot wait for a token. */
   private token: Promise<string | undefined> | undefined;
   private isSendingCounts = false;
@@ -64,7 +62,7 @@ export class PlaybackReporter {
     if (this.counts.due(now)?.stalls) this.view.stalled();
     const view = this.view.due(now, wanted);
     const counts = this.isSendingCounts ? null : this.counts.due(now, view !== undefined);
-    return (counts || view) && edge !== undefined && !this.withoutReports.has(edge) ? { edge, transport, counts, view } : null;
+    return (counts || view) && edge !== undefined ? { edge, transport, counts, view } : null;
   }
 
   /** What is in flight is not sent again unless it fails: leaving a page fires several events. */
@@ -90,7 +88,6 @@ export class PlaybackReporter {
     // As plain text it needs no preflight request.
     const { status } = await fetch(url, { method: "POST", body: JSON.stringify(report), keepalive: true, signal: timeoutSignal(REPORT_MS / 2) });
     this.rtt = Math.round(performance.now() - began);
-    if (status === 404) this.withoutReports.add(edge);
     return status !== 401 && status !== 429 && status < 500;
   }
 }

@@ -67,7 +67,7 @@ export class Publisher extends Emitter<PublishEvent> {
   private link: Link | null = null;
   private urls: string[];
   private content: Content = "camera";
-  private canSendVideo = sendableCodecs().length > 0;
+  private readonly canSendVideo = sendableCodecs().length > 0;
   private readonly stopChecks: Cancel = every(RESIZE_CHECK_MS, () => { for (const it of this.connections()) void this.fit(it); });
 
   /** Use `publish`. */
@@ -176,7 +176,7 @@ export class Publisher extends Emitter<PublishEvent> {
       retire: (peer) => this.retire(peer),
       tell: (phase, url, error) => {
         const failure = error && new LongspanError(error.code, error.message);
-        if (phase === "closed") return failure?.code === "unsupported_codec" && this.canSendVideo ? this.connectWithoutVideo() : this.end(failure);
+        if (phase === "closed") return this.end(failure);
         [this.phase, this.url] = [phase, url];
         this.emit({ type: "status", phase, url, error: failure });
       },
@@ -189,15 +189,6 @@ export class Publisher extends Emitter<PublishEvent> {
     if (this.phase === "closed") return peer.close();
     this.retired.add(peer);
     after(rtt.limit(HANDOVER_MS, 1), () => { if (this.retired.delete(peer)) peer.close(); });
-  }
-
-  /** The offer had only VP8, which an older edge refuses. */
-  private connectWithoutVideo(): void {
-    this.sessions?.close();
-    this.sessions = null;
-    this.canSendVideo = false;
-    this.dropVideo();
-    this.connect();
   }
 
   private end(error: LongspanError | null): void {

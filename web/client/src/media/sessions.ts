@@ -7,8 +7,8 @@
 // and the old one is closed when the new one works. A silent session gets new ICE credentials first: a phone that went
 // from Wi-Fi to mobile data goes on in the same session.
 //
-// An older edge gives a stream to the last offer that it has answered, whether or not that session connects. So a publisher
-// never closes a session in favour of one that was answered before it.
+// An offer takes the stream when it is answered, unless the publisher's edge confirms in time that the stream is live. So a
+// publisher never closes a session in favour of one that was answered before it.
 //
 // `Rtt` extends each time limit below by the round trips that it covers.
 

@@ -27,7 +27,7 @@ export class SharedSession {
   private current: Bundle | null = null;
   private speaker: StreamOptions | null = null;
   private urls: readonly string[] = [];
-  /** An edge is too old for it, or a proxy does not pass its requests. */
+  /** A proxy does not pass its requests. */
   private isUnsupported = false;
   private hasNewViews = false;
   private isScheduled = false;
@@ -127,7 +127,7 @@ export class SharedSession {
   }
 
   private tell(phase: SessionsPhase, edge: string | null, error: Failure | null): void {
-    this.isUnsupported ||= error?.code === "unknown_path" || error?.code === "http_404";
+    this.isUnsupported ||= error?.code === "http_404";
     for (const stream of this.wanted()) {
       if (error && (phase === "closed" || this.isUnsupported)) this.separate(stream);
       else if (phase !== "open" || this.current?.has(stream)) stream.tell(phase, edge, error);

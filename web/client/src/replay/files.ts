@@ -43,7 +43,7 @@ export class Refused extends LongspanError {}
 /** A file that the edge does not have, or cannot read. */
 export class Damaged extends LongspanError {}
 
-/** The room's recordings, newest first. Rejects with a `LongspanError`, whose code is `unsupported` if the edges are too old. */
+/** The room's recordings, newest first. Rejects with a `LongspanError`. */
 export async function listRecordings({ urls, room, token, id, cdn }: RecordingsOptions): Promise<Recording[]> {
   const jwt = typeof token === "function" ? await token() : token;
   const query = new URLSearchParams({ ...(id && { id }), ...(cdn === false && { cdn: "0" }), ...(jwt && { token: jwt }) });
@@ -53,14 +53,13 @@ export async function listRecordings({ urls, room, token, id, cdn }: RecordingsO
       const response = await fetch(`${edge}/recordings/${encodeURIComponent(room)}?${query}`, { cache: "no-store", signal: requestTimeout(ANSWER_MS) });
       if (response.ok) return (await response.json() as { recordings: Recording[] }).recordings.map((it) => ({ ...it, url: new URL(it.url, `${edge}/`).href }));
       const { status, code, message } = await refusal(response);
-      if (code === "unknown_path") continue;
       failure = status < 500 && status !== 429 ? new Refused(code, message) : new LongspanError(code, message);
       if (failure instanceof Refused) break;
     } catch (error) {
       failure = new LongspanError("no_answer", `no response from ${edge} (${(error as Error).message})`);
     }
   }
-  throw failure ?? new Refused("unsupported", "no edge supports recordings");
+  throw failure ?? new LongspanError("no_answer", "no edge URL was given");
 }
 
 /** Reads one recording. It requests a new link when the link expires or its edge fails, and leaves a CDN that fails. */

@@ -18,9 +18,8 @@ export interface Manifest {
   started_ms: number;
   /** Until it has ended: as far as it is stored. */
   ended_ms: number;
-  /** Older edges do not say. */
-  has_ended?: boolean;
-  /** It has ended, and has no gaps. Older edges do not consider the gaps. */
+  has_ended: boolean;
+  /** It has ended, and has no gaps. */
   is_complete: boolean;
   messages: { page_ms: number; pages: number };
   streams: RecordedStream[];
@@ -35,8 +34,6 @@ export interface Outline {
   polls: { at_ms: number; question: string }[];
   languages: string[];
 }
-
-export const hasEnded = (manifest: Manifest) => manifest.has_ended ?? manifest.is_complete;
 
 /** Spans this close are one run of media, which was split because the publisher's clock drifted. */
 const SEAM_MS = 500;

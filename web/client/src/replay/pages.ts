@@ -1,7 +1,7 @@
 // Loads the pages of messages around the time that is played. It holds two at most.
 
 import { Damaged, type Files } from "./files.js";
-import { hasEnded, type Manifest } from "./manifest.js";
+import type { Manifest } from "./manifest.js";
 import { type Line, parsePage } from "./messages.js";
 
 /** How long before it is needed a page is loaded. */
@@ -36,7 +36,7 @@ export class Pages {
       requests.abort();
       this.pages.delete(it);
     }
-    for (const it of new Set([number, numberAt(ahead)])) this.load(it, ahead, hasEnded(manifest) || it < pages - 1 ? Infinity : ended_ms);
+    for (const it of new Set([number, numberAt(ahead)])) this.load(it, ahead, manifest.has_ended || it < pages - 1 ? Infinity : ended_ms);
     const page = this.pages.get(number);
     return page && time <= page.until ? { number, ...page } : null;
   }
