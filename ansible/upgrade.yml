@@ -1,5 +1,6 @@
 # Brings longspan_package to all hosts, one at a time and without interrupting classes. Stops at the first node that does not
 # come back. An older package is a rollback, which does not wait for nodes that were broken before it began.
+# The backbone version is held until all checks have passed, so a rollback is possible after any failure.
 
 - name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml
@@ -17,6 +18,13 @@
       ansible.builtin.import_role:
         name: backbone
         tasks_from: survey
+
+    # A bad release may have left no leader, and must not prevent its own repair.
+    - name: Hold the backbone version
+      when: longspan_leader != ''
+      ansible.builtin.import_role:
+        name: backbone
+        tasks_from: hold
 
 - name: Repair hosts with broken nodes
   hosts: &broken longspan_broken_controller:longspan_broken_relay:longspan_broken_edge
@@ -85,3 +93,16 @@
       ansible.builtin.import_role:
         name: backbone
         tasks_from: serving
+
+- name: Let the backbone version rise
+  hosts: controller:relay:edge:monitoring
+  become: true
+  gather_facts: false
+  roles:
+    - backbone
+  tasks:
+    - name: Release the hold
+      when: not ansible_check_mode
+      ansible.builtin.import_role:
+        name: backbone
+        tasks_from: release

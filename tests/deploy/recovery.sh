@@ -98,12 +98,14 @@ roll_back_a_broken_release() {
     # shellcheck disable=SC2046 # one word a machine
     has_revision 2 $(machines relay | grep -vx "$victim")
   done
+  [ "$(is_held)" = True ] || fail "a failed upgrade has released the version"
   step "stop at a release whose relays do not start"
 
   play upgrade.yml -e "longspan_package=$package"
   # shellcheck disable=SC2046 # one word a machine
   has_revision 2 $(machines "$packaged")
   is_whole || fail "a node is missing after the rollback"
+  [ "$(is_held)" = False ] || fail "the version is still held after the rollback"
   step "roll back"
 
   cp "$broken.deb" "$MACHINES/${relays[0]}/root/root/broken.deb"

@@ -103,10 +103,13 @@ ctl() {
   return 1
 }
 
+# is_held: prints True if the backbone version is held, otherwise False.
+is_held() { ctl -o json version | json 'value["hold"] is not None'; }
+
 # on HOST NAME COMMAND…: a user's program, in the background. NAME.pid has its PID.
 on() {
   # shellcheck disable=SC2016 # for the inner shell
-  longspan lab exec "$1" -- sh -c 'echo $$ >"$0"; exec "$@"' "$logs/$2.pid" "${@:3}" >"$logs/$2.out" 2>&1 </dev/null &
+  longspan-bench lab exec "$1" -- sh -c 'echo $$ >"$0"; exec "$@"' "$logs/$2.pid" "${@:3}" >"$logs/$2.out" 2>&1 </dev/null &
 }
 
 # edges HOST [PORT]: their addresses, those of its region first. Users go through them in this order.

@@ -18,6 +18,7 @@ longspan_package_state: present
 longspan_settings: {}
 longspan_start: true
 longspan_wait_s: 120
+longspan_hold_version: false
 longspan_firewall: true
 longspan_firewall_allow: []
 longspan_init_options: []

@@ -42,12 +42,9 @@
       delegate_to: "{{ longspan_leader }}"
       changed_when: false
       check_mode: false
-      # Exit code 2: a release before 0.8.0.
-      failed_when: longspan_decks.rc not in [0, 2]
       register: longspan_decks
 
     - name: Refuse to destroy the decks
-      when: longspan_decks.rc == 0
       ansible.builtin.assert:
         that: longspan_decks.stdout | from_json == []
         fail_msg: >-

@@ -9,7 +9,9 @@
 - name: Check whether the installed package is newer
   when: longspan_package != '' and not ansible_check_mode
   ansible.builtin.shell: |
-    dpkg --compare-versions "$(dpkg-query -W -f '${Version}' longspan)" gt "$(dpkg-deb -f /var/cache/longspan.deb Version)"
+    version=$(dpkg-deb -f /var/cache/longspan.deb Version)
+    echo "$version"
+    dpkg --compare-versions "$(dpkg-query -W -f '${Version}' longspan)" gt "$version"
   changed_when: false
   failed_when: false
   register: longspan_newer

@@ -27,6 +27,18 @@
   changed_when: true
   failed_when: false
 
+# There was no hold so far if there was no leader, or one that has no backbone version.
+- name: Hold the backbone version as soon as a leader can
+  when: "'controller' in longspan_machine.nodes and not longspan_is_rollback and not ansible_check_mode"
+  vars:
+    longspan_needs_leader: false
+  block:
+    - name: Find the leader
+      ansible.builtin.include_tasks: leader.yml
+
+    - name: Hold the version
+      ansible.builtin.include_tasks: hold.yml
+
 - name: Wait for the nodes that were healthy
   when: longspan_healthy != [] and not ansible_check_mode
   ansible.builtin.include_tasks: wait.yml

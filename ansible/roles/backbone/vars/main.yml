@@ -138,7 +138,7 @@ longspan_query: >-
 
 # After the query: the relays that a placement group lacks; this host's awaited nodes that are among them or not up; and
 # the same for the whole inventory.
-longspan_state: "{{ longspan_queried.stdout | from_json }}"
+longspan_state: "{{ longspan_queried.stdout | from_json if longspan_queried.rc == 0 else {'nodes': [], 'groups': []} }}"
 longspan_absent: >-
   {%- set members = longspan_state.groups | map(attribute='members') | flatten -%}
   {{ (members | selectattr('standing', 'in', ['away', 'gone', 'lost_disk']) | list + members | selectattr('halted') | list)
@@ -157,6 +157,17 @@ longspan_blocking: "{{ longspan_away }}"
 # After `survey`: the roles of this host that work, and whether broken nodes elsewhere must not hold this host up.
 longspan_healthy: "{{ longspan_machine.nodes | difference(longspan_broken) }}"
 longspan_is_repair: "{{ longspan_is_rollback or longspan_broken != [] }}"
+
+# The exit codes of `longspan version` that are answers. 2 and 3 come from the command line and the leader of 0.9.0, which have
+# no backbone version: it is 0.9 then, and cannot rise (release_0_9).
+longspan_version_answers: [0, 2, 3]
+# By this reason upgrade.yml tells its own hold from an operator's.
+longspan_hold_reason: upgrade.yml has not released it
+
+# After `version`.
+longspan_version: >-
+  {{ longspan_version_shown.stdout | from_json if longspan_version_shown.rc == 0 else {'version': '0.9', 'hold': none} }}
+longspan_needs_hold: "{{ longspan_version_shown.rc == 0 and longspan_version.hold is none }}"
 
 # After `encryption_key`.
 longspan_encryption_key: "{{ longspan_key_read.stdout | from_json }}"
