@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use longspan_proto::ids::NodeId;
 use longspan_store::{
     Author, Collection, Leader, Store, Transaction,
@@ -63,27 +63,31 @@ impl Settings {
     }
 
     /// Stores this controller's changes, and applies what is stored.
-    pub async fn share(&self, store: &dyn Store) -> Result<(), Error> {
-        let values = (self
-            .configured
-            .exchange(store, &self.id, &self.installation))
-        .await?;
-        if values != self.shared() {
-            tracing::info!(?values, "using the settings that the controllers share");
-            self.outbound.set_allowed(values.allowed());
-            *self.in_effect.lock() = values;
-        }
-        Ok(())
+    pub fn share<'a>(&'a self, store: &'a dyn Store) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let values = (self
+                .configured
+                .exchange(store, &self.id, &self.installation))
+            .await?;
+            if values != self.shared() {
+                tracing::info!(?values, "using the settings that the controllers share");
+                self.outbound.set_allowed(values.allowed());
+                *self.in_effect.lock() = values;
+            }
+            Ok(())
+        })
     }
 
     /// Does so for as long as the controller runs, whether it leads or not.
-    pub async fn keep_sharing(&self, store: &dyn Store) {
-        loop {
-            if let Err(why) = self.share(store).await {
-                tracing::debug!(%why, "cannot read the shared settings");
+    pub fn keep_sharing<'a>(&'a self, store: &'a dyn Store) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            loop {
+                if let Err(why) = self.share(store).await {
+                    tracing::debug!(%why, "cannot read the shared settings");
+                }
+                tokio::time::sleep(SHARED_INTERVAL).await;
             }
-            tokio::time::sleep(SHARED_INTERVAL).await;
-        }
+        })
     }
 }
 

@@ -4,13 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, DatabaseRequest, DatabaseState, LimitUsage};
 use longspan_clock::unix_ms;
-use longspan_core::state::query;
-use longspan_proto::{
-    features::{CAPACITY, Feature, HISTORY},
-    ids::NodeId,
-    text::hex,
-    time::Utc,
-};
+use longspan_proto::{text::hex, time::Utc};
 use longspan_store::{
     self as store, Author, Resource,
     archive::{Archive, Mark, Mover, Setting},
@@ -80,13 +74,6 @@ impl Database {
         Ok(self.archive().setting().read().await?.get(&()).cloned())
     }
 
-    async fn controller_without(&self, feature: Feature) -> Result<Option<NodeId>, Error> {
-        self.cx
-            .backbone
-            .inspect(move |state| query::controller_without(state, feature))
-            .await
-    }
-
     /// The use of the store's limits on history. Without a database the audit log is meant to be full.
     pub(crate) async fn limits(&self) -> Result<Vec<LimitUsage>, Error> {
         let has_database = self.setting().await?.is_some();
@@ -128,8 +115,8 @@ impl Database {
         let readers = setting
             .as_ref()
             .map_or_else(Vec::new, |_| self.readers.lock().clone());
-        let (state, problem) = match (&setting, health, self.controller_without(HISTORY).await?) {
-            (None, ..) => {
+        let (state, problem) = match (&setting, health) {
+            (None, _) => {
                 let advice = "set a database with longspan database set, or shorten the retention";
                 let problem = format!("the store holds {used}; {advice}");
                 (
@@ -137,16 +124,11 @@ impl Database {
                     (ratio >= EARLY_WARNING).then_some(problem),
                 )
             }
-            (_, Err(why), _) => {
+            (_, Err(why)) => {
                 let problem = format!("{why}; history waits in the store, which holds {used}");
                 (DatabaseState::Unreachable, Some(problem))
             }
-            (Some(setting), ..) if setting.is_returning => (DatabaseState::Returning, None),
-            (.., Some(id)) => {
-                let problem =
-                    format!("history stays in the store until controller {id} is upgraded");
-                (DatabaseState::Waiting, Some(problem))
-            }
+            (Some(setting), _) if setting.is_returning => (DatabaseState::Returning, None),
             _ => {
                 let mark = self.archive().mark().read().await?.get(&()).cloned();
                 let lost = mark.and_then(|mark| mark.lost).map(|(from_ms, to_ms)| {
@@ -204,14 +186,6 @@ impl Database {
             ))
         };
         let owner = database.prepare().await.map_err(unusable)?;
-        // Controllers announce this feature from 0.9.0 on.
-        if database.needs_upgrade()
-            && let Some(id) = self.controller_without(CAPACITY).await?
-        {
-            return Err(Error::Refused(format!(
-                "controller {id} could not use this URL or the database's certificate; upgrade it first"
-            )));
-        }
         let readers = database.readers().await.map_err(unusable)?;
         let is_retry = before.is_none() && owner == backbone;
         if let Some(why) =
@@ -356,11 +330,7 @@ impl Database {
         );
         let mut erasures = self.archive().erasures().changes();
         loop {
-            let must_wait = match self.setting().await {
-                Ok(Some(_)) => self.controller_without(HISTORY).await != Ok(None),
-                _ => true,
-            };
-            let round = mover.round(unix_ms(), must_wait).await;
+            let round = mover.round(unix_ms()).await;
             match &round {
                 Ok(_) => self.report(Ok(())),
                 Err(why @ (store::Error::Database(_) | store::Error::Unreadable(_))) => {

@@ -70,13 +70,11 @@ async fn sweep(cx: &Context, floor: &Collection<GenerationFloor>) -> Result<(), 
     }
 }
 
-/// The entries that may be deleted; none while an older controller would ignore the floor.
+/// The entries that may be deleted.
 async fn unused(cx: &Context, entries: Vec<Entry>) -> Result<Vec<(Entry, Issued)>, Error> {
     let now_s = unix_seconds();
     let unused = cx.backbone.inspect(move |state| {
-        let is_supported = query::lacks_scheduling(state).is_none();
-        let entries = entries.into_iter().filter(|_| is_supported);
-        let unused = entries.filter_map(|entry| {
+        let unused = entries.into_iter().filter_map(|entry| {
             let Key::Generation(room, _) = Key::parse(&entry.key)? else {
                 return None;
             };

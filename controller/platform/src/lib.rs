@@ -2,6 +2,7 @@
 //! of its own resources.
 //!
 //! * [`tenants`], [`api_tokens`], [`keys`], [`stream_keys`], [`enrolment`]: who may do what.
+//! * `tenant_defaults`: gives tenants the default settings.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`participants`]: counts them; [`cdns`].
 //! * [`actions`]: records what edges have decided without a controller.
 //! * [`events`]: rooms' events and attendance; [`messages`]: the application's messages; [`webhooks`].
@@ -10,7 +11,7 @@
 //! * [`erasures`]: erases tenants, rooms and participants at all nodes.
 //! * [`jobs`]: assigns work to edges; [`recordings`], [`restreams`]: such work.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
-//! * [`capacity`]: the edges that regions need.
+//! * [`capacity`]: the edges that regions need. [`version`]: the backbone's version.
 //! * [`telemetry`]: reads it from the nodes; [`residency`]: where a room's data has been.
 //! * [`feed`], [`history`]: the events of nodes and links. `loads`: sends edges each other's load.
 //! * [`backbone`]: the leader's state and nodes; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
@@ -52,10 +53,12 @@ mod services;
 mod shared_settings;
 pub mod stream_keys;
 pub mod telemetry;
+mod tenant_defaults;
 pub mod tenant_removal;
 pub mod tenants;
 pub mod transcodes;
 pub mod vault;
+pub mod version;
 pub mod webhooks;
 
 pub use self::{

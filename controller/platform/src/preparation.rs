@@ -47,14 +47,8 @@ impl RoomLogs {
     /// Gives a created room whose class is still to come a log, and holds it.
     pub(crate) async fn prepare(&self, room: &RoomName) -> Result<(), Error> {
         let name = room.clone();
-        let needed = self.backbone.inspect(move |state| {
-            let supported = query::check_scheduling(state, "messages before the first join");
-            // With older nodes, an existing log works as it always has.
-            let is_skipped = supported.is_err() && query::group_of_room(state, &name).is_some();
-            let prepared = query::preparation(state, &name).filter(|_| !is_skipped);
-            prepared.map(|prepared| supported.map(|()| prepared))
-        });
-        let Some(prepared) = needed.await?.transpose()? else {
+        let needed = (self.backbone).inspect(move |state| query::preparation(state, &name));
+        let Some(prepared) = needed.await? else {
             return Ok(());
         };
         let stored = (self.cx).change_state(|tx| Ok(self.prepared.put(tx, room, &prepared)?));
@@ -113,10 +107,7 @@ impl RoomLogs {
                 .collect()
         };
         let rooms = self.backbone.inspect(move |state| {
-            // An older relay would halt at the command.
-            let is_supported = query::lacks_scheduling(state).is_none();
-            let stored = stored.into_iter().filter(|_| is_supported);
-            let rooms = stored.map(|(name, prepared)| PreparedRoom {
+            let rooms = stored.into_iter().map(|(name, prepared)| PreparedRoom {
                 group: query::group_of_room(state, &name),
                 awaits_class: query::awaits_class(state, &name, &prepared),
                 name,

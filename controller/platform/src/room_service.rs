@@ -6,12 +6,12 @@ mod settings;
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, dangerous};
 use longspan_clock::unix_ms;
 use longspan_core::state::{controls::resource::Control, query};
 use longspan_proto::{
     control::{ListedRoom, RoomServiceReply, RoomServiceRequest},
-    features::LIVEKIT_APPS,
     ids::{Room, RoomName, Tenant},
     user_token::{LEEWAY, Role, issued_ms},
 };
@@ -127,41 +127,43 @@ impl Caller {
 
 impl Services {
     /// Serves a call. `confined`: the only tenant of the edge that has sent it.
-    pub async fn room_service(
-        &self,
-        request: &RoomServiceRequest,
-        confined: Option<&str>,
-    ) -> RoomServiceReply {
-        let served = async {
-            if request.method == "OpenRoom" {
-                self.open_room(request, confined).await?;
-                return Ok(RoomServiceReply::default());
-            }
-            let caller = self.authorize_call(request, confined).await?;
-            self.check_user(request, &caller).await?;
-            let author = caller.author(&request.method);
-            let body = self
-                .perform_passed(request, &caller.tenant, &author)
-                .await?;
-            Ok(RoomServiceReply {
-                rooms: match body {
-                    None => self.perform_call(request, &caller.tenant, &author).await?,
-                    Some(_) => Vec::new(),
-                },
-                body: body.map(Into::into),
-                key: caller.key,
-                tenant: caller.tenant.to_string(),
-                user: caller.user,
-                ..RoomServiceReply::default()
-            })
-        };
-        served
-            .await
-            .unwrap_or_else(|Refusal(code, error)| RoomServiceReply {
-                error_code: code.to_owned(),
-                error,
-                ..RoomServiceReply::default()
-            })
+    pub fn room_service<'a>(
+        &'a self,
+        request: &'a RoomServiceRequest,
+        confined: Option<&'a str>,
+    ) -> BoxFuture<'a, RoomServiceReply> {
+        Box::pin(async move {
+            let served = async {
+                if request.method == "OpenRoom" {
+                    self.open_room(request, confined).await?;
+                    return Ok(RoomServiceReply::default());
+                }
+                let caller = self.authorize_call(request, confined).await?;
+                self.check_user(request, &caller).await?;
+                let author = caller.author(&request.method);
+                let body = self
+                    .perform_passed(request, &caller.tenant, &author)
+                    .await?;
+                Ok(RoomServiceReply {
+                    rooms: match body {
+                        None => self.perform_call(request, &caller.tenant, &author).await?,
+                        Some(_) => Vec::new(),
+                    },
+                    body: body.map(Into::into),
+                    key: caller.key,
+                    tenant: caller.tenant.to_string(),
+                    user: caller.user,
+                    ..RoomServiceReply::default()
+                })
+            };
+            served
+                .await
+                .unwrap_or_else(|Refusal(code, error)| RoomServiceReply {
+                    error_code: code.to_owned(),
+                    error,
+                    ..RoomServiceReply::default()
+                })
+        })
     }
 
     async fn authorize_call(
@@ -256,13 +258,10 @@ impl Services {
     ) -> Result<Option<Vec<u8>>, Error> {
         let (room, recordings) = (|| room_of(request, tenant), &self.recordings);
         Ok(Some(match request.method.as_str() {
-            "StartRoomCompositeEgress" => {
-                self.require_apps().await?;
-                recordings
-                    .start_egress(&room()?, body(request)?, author)
-                    .await?
-                    .encode_to_vec()
-            }
+            "StartRoomCompositeEgress" => recordings
+                .start_egress(&room()?, body(request)?, author)
+                .await?
+                .encode_to_vec(),
             "StopEgress" => recordings
                 .stop_egress(tenant, body(request)?, author)
                 .await?
@@ -288,21 +287,6 @@ impl Services {
                 .encode_to_vec(),
             _ => return Ok(None),
         }))
-    }
-
-    /// An older controller would drop what is stored for this feature.
-    async fn require_apps(&self) -> Result<(), Error> {
-        match self
-            .cx
-            .backbone
-            .inspect(|state| query::all_have(state, LIVEKIT_APPS))
-            .await?
-        {
-            true => Ok(()),
-            false => Err(Error::Unavailable(
-                "this is off until all nodes are upgraded; see longspan status".into(),
-            )),
-        }
     }
 
     async fn perform_call(

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use longspan_store::Leader;
 
 use crate::{
@@ -28,8 +29,10 @@ use crate::{
     restreams::Restreams,
     rooms::Rooms,
     stream_keys::StreamKeys,
+    tenant_defaults::TenantDefaults,
     tenants::Tenants,
     transcodes::Transcodes,
+    version::Versions,
     webhooks::{self, Webhooks},
 };
 
@@ -59,7 +62,9 @@ pub struct Services {
     pub metering: Metering,
     pub history: History,
     pub database: Database,
+    pub versions: Versions,
     pub(crate) board: Board,
+    tenant_defaults: TenantDefaults,
 }
 
 impl Services {
@@ -96,6 +101,8 @@ impl Services {
             metering: Metering::new(&cx, &erasures, &tenants, &recordings),
             history: History::new(&cx),
             database: Database::new(&cx),
+            tenant_defaults: TenantDefaults::new(&cx.leader, &tenants.tenants),
+            versions: Versions::new(&cx),
             cx,
             erasures,
             tenants,
@@ -117,43 +124,46 @@ impl Services {
     }
 
     /// Does the background work, until it is dropped at the end of the term.
-    pub async fn run(&self) {
-        let jobs = Reconciler {
-            cx: &self.cx,
-            board: &self.board,
-            webhooks: &self.webhooks,
-            features: &[
-                &self.recordings,
-                &self.decks,
-                &self.restreams,
-                &self.transcodes,
-            ],
-        };
-        tokio::join!(
-            self.cx.leader.run(),
-            self.tenants.create_default(),
-            self.keys.follow(),
-            self.keys.follow_key_sets(),
-            self.stream_keys.follow(),
-            self.webhooks.convert_urls(),
-            self.members.remove_ephemeral_edges(&self.recordings),
-            self.capacity.report(),
-            loads::share(&self.cx),
-            self.history.run(),
-            self.database.run(),
-            self.classes.run(&self.logs),
-            self.continue_erasures(),
-            self.report_limits(),
-            self.rooms.record_use(),
-            self.logs.hold_prepared(),
-            generations::delete_old(&self.cx),
-            self.participants.count(),
-            self.metering.run(),
-            self.recordings.apply_retention(),
-            self.recordings.publish_rules(),
-            self.decks.expire(),
-            jobs.run(),
-            webhooks::dispatch([self.logs.deliveries(), jobs.deliveries()]),
-        );
+    pub fn run(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let jobs = Reconciler {
+                cx: &self.cx,
+                board: &self.board,
+                webhooks: &self.webhooks,
+                features: &[
+                    &self.recordings,
+                    &self.decks,
+                    &self.restreams,
+                    &self.transcodes,
+                ],
+            };
+            tokio::join!(
+                self.cx.leader.run(),
+                self.versions.run(),
+                self.tenant_defaults.run(&self.cx),
+                self.keys.follow(),
+                self.keys.follow_key_sets(),
+                self.stream_keys.follow(),
+                self.webhooks.encrypt_urls(),
+                self.members.remove_ephemeral_edges(&self.recordings),
+                self.capacity.report(),
+                loads::share(&self.cx),
+                self.history.run(),
+                self.database.run(),
+                self.classes.run(&self.logs),
+                self.continue_erasures(),
+                self.report_limits(),
+                self.rooms.record_use(),
+                self.logs.hold_prepared(),
+                generations::delete_old(&self.cx),
+                self.participants.count(),
+                self.metering.run(),
+                self.recordings.apply_retention(),
+                self.recordings.publish_rules(),
+                self.decks.expire(),
+                jobs.run(),
+                webhooks::dispatch([self.logs.deliveries(), jobs.deliveries()]),
+            );
+        })
     }
 }

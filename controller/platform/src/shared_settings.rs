@@ -10,14 +10,15 @@ use serde_json::{Map, Value};
 
 use crate::{Error, outbound::AllowList};
 
+/// The stored key that `longspan init` of releases 0.7 to 0.9 has set. It stays in the store when no controller has it.
+const NEW_DEFAULT_TENANT: &str = "new_default_tenant";
+
 /// Their values. None: the default.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SharedSettings {
     /// `controller.outbound_allow`
     pub outbound_allow: Option<Vec<String>>,
-    /// `controller.new_default_tenant`
-    pub new_default_tenant: Option<bool>,
     /// `controller.retention_hold_hours`
     pub retention_hold_hours: Option<f64>,
     /// `tls.renew_expired_days`
@@ -81,6 +82,15 @@ impl SharedSettings {
     }
 }
 
+/// Whether the store shows that all tenants of this backbone have begun with LiveKit's settings on.
+pub(crate) async fn began_with_livekit_settings(store: &dyn Store) -> Result<bool, Error> {
+    let stored = store.fetch::<Stored>(&()).await?;
+    Ok(
+        stored
+            .is_some_and(|it| it.value.values.get(NEW_DEFAULT_TENANT) == Some(&Value::Bool(true))),
+    )
+}
+
 fn hours(hours: f64) -> Duration {
     Duration::try_from_secs_f64(hours * 3_600.0).unwrap_or_default()
 }
@@ -106,7 +116,9 @@ impl Stored {
     fn with(mut self, id: &NodeId, installation: &str, own: &Keys) -> Stored {
         let before = self.configured.remove(id).filter(|it| it.0 == installation);
         let before = before.map(|it| it.1).unwrap_or_default();
-        (self.values).retain(|key, _| own.contains_key(key) || !before.contains_key(key));
+        (self.values).retain(|key, _| {
+            key == NEW_DEFAULT_TENANT || own.contains_key(key) || !before.contains_key(key)
+        });
         let changed = own
             .iter()
             .filter(|(key, value)| before.get(*key) != Some(value));
@@ -137,6 +149,19 @@ mod tests {
             ("a", "1", json!({"x": 1}), json!({"x": 2})),
             // Its machine was replaced.
             ("b", "3", json!({}), json!({"x": 2})),
+            // The migration of tenants needs this key after an upgrade.
+            (
+                "c",
+                "4",
+                json!({NEW_DEFAULT_TENANT: true}),
+                json!({"x": 2, NEW_DEFAULT_TENANT: true}),
+            ),
+            (
+                "c",
+                "4",
+                json!({}),
+                json!({"x": 2, NEW_DEFAULT_TENANT: true}),
+            ),
         ] {
             let id = controller.parse().unwrap();
             stored = stored.with(&id, installation, own.as_object().unwrap());

@@ -12,7 +12,7 @@ use crate::{Error, context::Context, erasures::Erasures};
 #[derive(Clone)]
 pub struct Tenants {
     cx: Context,
-    tenants: Collection<resource::Tenant>,
+    pub(crate) tenants: Collection<resource::Tenant>,
     erasures: Erasures,
 }
 
@@ -83,20 +83,6 @@ impl Tenants {
             all.insert(at, view(&default, &Default::default()));
         }
         Ok(all)
-    }
-
-    /// Stores the `default` of a new backbone.
-    pub(crate) async fn create_default(&self) {
-        let name = Tenant::default_tenant();
-        let create = |tx: &mut Transaction| match self.tenants.get(tx, &name)? {
-            Some(_) => Ok(()),
-            None => Ok(self.tenants.put(tx, &name, &resource::Tenant::new(0))?),
-        };
-        while self.cx.settings.shared().new_default_tenant == Some(true)
-            && self.cx.change_state(create).await.is_err()
-        {
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        }
     }
 
     /// Reports each change of a tenant.

@@ -103,9 +103,9 @@ impl<R: Resource> Collection<R> {
         id: &R::Id,
         value: &R,
     ) -> Result<(), Error> {
-        let (key, text) = (R::key(id), encode_as(value.version(), value));
+        let (key, text) = (R::key(id), encode_as(R::VERSION, value));
         tx.tenants.extend(value.tenant(id));
-        let is_same = |before: R| encode_as(before.version(), &before) == text;
+        let is_same = |before: R| encode_as(R::VERSION, &before) == text;
         match R::IS_CACHED && self.get(tx, id)?.is_some_and(is_same) {
             true => tx.writes.remove(&key),
             false => tx.writes.insert(key.clone(), Write::put(key, text)),

@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{join_all, join3};
+use futures_util::{
+    future::BoxFuture,
+    future::{join_all, join3},
+};
 use longspan_api::{Event, LimitUsage};
 use longspan_proto::ids::{RoomName, Tenant};
 use parking_lot::Mutex;
@@ -135,33 +138,35 @@ impl Leader {
     }
 
     /// Feeds the cache and deletes what has expired, until it is dropped.
-    pub async fn run(&self) {
-        let (feeds, kinds) = (self.feeds(), self.cached_kinds());
-        let following = feeds.iter().map(|feed| {
-            let is_fed =
-                |kind: &&Arc<dyn Kind>| kind.feed().is_some_and(|own| Arc::ptr_eq(own, feed));
-            let tables = kinds.iter().filter(is_fed).cloned();
-            feed.run(
-                self.store(),
-                tables.map(|kind| kind as Arc<dyn Sink>).collect(),
-            )
-        });
-        let following: Vec<_> = following.collect();
-        let sweeping = async {
-            loop {
-                sleep(SWEEP).await;
-                if let Err(why) = self.sweep(unix_ms()).await {
-                    tracing::debug!(%why, "cannot delete expired resources");
+    pub fn run(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let (feeds, kinds) = (self.feeds(), self.cached_kinds());
+            let following = feeds.iter().map(|feed| {
+                let is_fed =
+                    |kind: &&Arc<dyn Kind>| kind.feed().is_some_and(|own| Arc::ptr_eq(own, feed));
+                let tables = kinds.iter().filter(is_fed).cloned();
+                feed.run(
+                    self.store(),
+                    tables.map(|kind| kind as Arc<dyn Sink>).collect(),
+                )
+            });
+            let following: Vec<_> = following.collect();
+            let sweeping = async {
+                loop {
+                    sleep(SWEEP).await;
+                    if let Err(why) = self.sweep(unix_ms()).await {
+                        tracing::debug!(%why, "cannot delete expired resources");
+                    }
                 }
-            }
-        };
-        let checking = async {
-            loop {
-                sleep(RESTORE_CHECK).await;
-                let _ = self.check_witness().await;
-            }
-        };
-        join3(join_all(following), sweeping, checking).await;
+            };
+            let checking = async {
+                loop {
+                    sleep(RESTORE_CHECK).await;
+                    let _ = self.check_witness().await;
+                }
+            };
+            join3(join_all(following), sweeping, checking).await;
+        })
     }
 
     /// Plans a transaction from the cache and commits it; again if a resource that it read has changed meanwhile.

@@ -27,7 +27,7 @@ pub trait Resource: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
     const KIND: &'static str;
     /// Its key below [`ROOT`], with `{}` for each part of the ID. Several if IDs differ in their number of parts.
     const KEYS: &'static [&'static str];
-    /// The newest version.
+    /// The version in which it is written. All earlier ones are read.
     const VERSION: u32 = 1;
     /// How many there may be.
     const LIMIT: Limit = Limit::NONE;
@@ -39,11 +39,6 @@ pub trait Resource: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
 
     /// Distinguishes the resources of this kind, and orders them in the cache.
     type Id: Id;
-
-    /// The version in which this value is written: an earlier one for as long as earlier releases must read it.
-    fn version(&self) -> u32 {
-        Self::VERSION
-    }
 
     /// Its owner, against whose limit it counts, and with whom it is removed.
     fn tenant(&self, _id: &Self::Id) -> Option<Tenant> {
@@ -309,9 +304,9 @@ impl dyn Store {
         for _ in 0..ATTEMPTS {
             let before = self.fetch::<R>(id).await?;
             let value = change(before.as_ref().map(|before| R::clone(&before.value)))?;
-            let (key, text) = (R::key(id), encode_as(value.version(), &value));
+            let (key, text) = (R::key(id), encode_as(R::VERSION, &value));
             let revision = match before {
-                Some(same) if encode_as(same.value.version(), &*same.value) == text => {
+                Some(same) if encode_as(R::VERSION, &*same.value) == text => {
                     return Ok(same);
                 }
                 before => before.map(|before| before.revision),

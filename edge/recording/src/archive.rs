@@ -25,7 +25,6 @@ use crate::{
     pages,
     spool::Spool,
     storage::{CONCURRENCY, Storage, StoreError, found},
-    upload::index_folder,
 };
 
 /// The merged index of a finished recording.
@@ -133,7 +132,8 @@ impl Archive {
     /// Reads what is new in the recorders' indexes. `is_thorough`: see [`Chain::read`].
     pub async fn load_copies(&self, is_thorough: bool) -> Result<(), StoreError> {
         if !self.recording.is_packed {
-            return self.load_index_files().await;
+            // The rest of one that was unfinished at an upgrade is in packs.
+            self.load_index_files().await?;
         }
         let recorders = self.recording.recorders.iter();
         let chains = recorders.map(|edge| self.load_chain(edge, is_thorough));
@@ -152,10 +152,12 @@ impl Archive {
         read
     }
 
-    /// Format 1 has no way to find them but a listing.
+    /// Reads the index files of format 1, which only a listing finds.
     async fn load_index_files(&self) -> Result<(), StoreError> {
         let recorders = self.recording.recorders.iter();
-        let folders: Vec<_> = recorders.map(|edge| index_folder(edge)).collect();
+        let folders: Vec<_> = recorders
+            .map(|edge| format!("copies/{edge}/index"))
+            .collect();
         // A file that is gone has been merged into a newer one, which the second pass finds.
         for _ in 0..2 {
             let listed = try_join_all(folders.iter().map(|it| self.storage.list(it))).await?;
@@ -326,7 +328,7 @@ impl Archive {
         let (object, mut range) = entries[0].place();
         if self.recording.is_packed && entries[0].pack.is_none() {
             return Ok(self.read_spooled(object).await?.map(|data| vec![data]));
-        } else if self.recording.is_packed {
+        } else if entries[0].pack.is_some() {
             // All pages ask for the same part, so it is read once.
             range = self.index.read().messages_in(object).unwrap_or(range);
         }

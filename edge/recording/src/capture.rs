@@ -73,8 +73,6 @@ pub struct Capture {
     pub room: Arc<Room>,
     pub spool: Arc<Spool>,
     pub started_ms: u64,
-    /// Its format has [marks](Messages).
-    pub has_marks: bool,
     pub end: watch::Sender<Option<End>>,
     /// Why something was last lost, and when.
     pub loss: Mutex<Option<(Instant, String)>>,
@@ -296,7 +294,7 @@ impl Capture {
 
     async fn mark(&self, at_ms: Option<u64>) {
         let buffer = Buffer {
-            times: at_ms.filter(|_| self.has_marks).map(|at_ms| (at_ms, at_ms)),
+            times: at_ms.map(|at_ms| (at_ms, at_ms)),
             ..Buffer::default()
         };
         self.store_messages(buffer, false).await;

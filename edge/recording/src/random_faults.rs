@@ -151,7 +151,7 @@ impl Lesson {
         let spools = Spools::open(self.folder.path().join(edge), 1 << 30).unwrap();
         let spool = spools.spool("rec-1");
         Run {
-            uploader: Uploader::new(&self.recording, spool.clone(), edge),
+            uploader: Uploader::new(spool.clone(), edge),
             spool,
             cutters: self.published.iter().map(|_| None).collect(),
         }

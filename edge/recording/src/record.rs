@@ -119,7 +119,6 @@ impl Recorder {
             streams: self.streams.clone(),
             spool: spool.clone(),
             started_ms: recording.started_ms,
-            has_marks: recording.is_packed,
             end: watch::Sender::new(None),
             loss: Default::default(),
         };
@@ -191,7 +190,7 @@ impl Recorder {
         captured: &Notify,
         error: watch::Sender<String>,
     ) {
-        let mut uploader = Uploader::new(&recording(job), spool.clone(), self.streams.node.id());
+        let mut uploader = Uploader::new(spool.clone(), self.streams.node.id());
         let (mut backoff, mut is_captured) = (Backoff::default(), false);
         loop {
             // The credentials may have been corrected.

@@ -168,34 +168,36 @@ impl Recorder {
     }
 
     /// Watches the disks, and answers the controller. Never returns.
-    pub async fn run(&self) {
-        let directory = async {
-            while let Some(directory) = self.stores.directory() {
-                sleep(INTERVAL).await;
-                directory.check().await;
-                self.report_directory();
-            }
-        };
-        let wanted = |request: &Request| matches!(request, Request::Store(_));
-        let mut queries = self.streams.node.queries_for(wanted);
-        let queries = stream::poll_fn(|cx| queries.poll_recv(cx));
-        let surveys = queries.for_each_concurrent(SURVEYS, |query| async move {
-            if let Request::Store(asked) = query.request {
-                query.responder.reply(self.survey(asked).await);
-            }
-        });
-        tokio::join!(
-            self.watch_spools().boxed(),
-            self.follow_rooms().boxed(),
-            directory.boxed(),
-            surveys.boxed(),
-            self.decks.run().boxed()
-        );
+    pub fn run(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let directory = async {
+                while let Some(directory) = self.stores.directory() {
+                    sleep(INTERVAL).await;
+                    directory.check().await;
+                    self.report_directory();
+                }
+            };
+            let wanted = |request: &Request| matches!(request, Request::Store(_));
+            let mut queries = self.streams.node.queries_for(wanted);
+            let queries = stream::poll_fn(|cx| queries.poll_recv(cx));
+            let surveys = queries.for_each_concurrent(SURVEYS, |query| async move {
+                if let Request::Store(asked) = query.request {
+                    query.responder.reply(self.survey(asked).await);
+                }
+            });
+            tokio::join!(
+                self.watch_spools().boxed(),
+                self.follow_rooms().boxed(),
+                directory.boxed(),
+                surveys.boxed(),
+                self.decks.run().boxed()
+            );
+        })
     }
 
     async fn survey(&self, StoreQuery { bucket, request }: StoreQuery) -> Reply {
         let Some(request) = request else {
-            return Reply::Error("this edge runs an older release".into());
+            return Reply::Error("this edge does not know the request".into());
         };
         let answer = async { survey::answer(&self.stores.root(bucket.as_ref())?, request).await };
         match timeout(SURVEY_TIMEOUT, answer).await {
@@ -285,7 +287,7 @@ impl Recorder {
                     let delete = self.retry(&job, || self.delete_deck(&job));
                     self.streams.stop.run_until_cancelled(delete).await;
                 }
-                _ => job.update(|it| it.error = "this edge runs an older release".into()),
+                _ => job.update(|it| it.error = "this edge does not know the job".into()),
             }
         }
         .boxed()

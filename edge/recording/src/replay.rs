@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{FindRecordingsRequest, StoredRecording},
@@ -108,67 +109,73 @@ impl Replays {
     }
 
     /// Watches the spools, and forgets what is no longer requested. Never returns.
-    pub async fn run(&self) {
-        let sweep = async {
-            loop {
-                tokio::time::sleep(IDLE / 10).await;
-                self.open.sweep(IDLE);
-                self.pages.sweep(IDLE);
-                self.downloads.sweep(IDLE);
-                self.recorder.cache.sweep(IDLE);
-            }
-        };
-        tokio::join!(self.recorder.run(), sweep);
+    pub fn run(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let sweep = async {
+                loop {
+                    tokio::time::sleep(IDLE / 10).await;
+                    self.open.sweep(IDLE);
+                    self.pages.sweep(IDLE);
+                    self.downloads.sweep(IDLE);
+                    self.recorder.cache.sweep(IDLE);
+                }
+            };
+            tokio::join!(self.recorder.run(), sweep);
+        })
     }
 
     /// The file at `path` below a link. `time` selects the segments of a download, in Unix ms.
-    pub async fn get(
-        &self,
-        link: &str,
-        path: &str,
+    pub fn get<'a>(
+        &'a self,
+        link: &'a str,
+        path: &'a str,
         time: Range<u64>,
-    ) -> Result<Replay, ReplayError> {
-        let recording = self.check(link, path == EXPORT).await?;
-        let is_finished = recording.finished > 0;
-        let open = self.open(recording)?;
-        let room = open.archive.room().ok_or(ReplayError::UnknownFile)?;
-        let content = async {
-            let spool = self
-                .recorder
-                .live
-                .lock()
-                .get(&open.archive.recording.id)
-                .and_then(Weak::upgrade);
-            open.load(self.node.id(), spool).await?;
-            Ok::<_, ReplayError>(match path.split('/').collect::<Vec<_>>()[..] {
-                ["streams", name, "download.mp4"] => Content::Download(
-                    self.download(&open, name.trim_start_matches('='), time)
-                        .await?,
-                ),
-                ["messages", name] => Content::Whole(self.page(&open.archive, name).await?),
-                _ => open.get(path).await?,
+    ) -> BoxFuture<'a, Result<Replay, ReplayError>> {
+        Box::pin(async move {
+            let recording = self.check(link, path == EXPORT).await?;
+            let is_finished = recording.finished > 0;
+            let open = self.open(recording)?;
+            let room = open.archive.room().ok_or(ReplayError::UnknownFile)?;
+            let content = async {
+                let spool = self
+                    .recorder
+                    .live
+                    .lock()
+                    .get(&open.archive.recording.id)
+                    .and_then(Weak::upgrade);
+                open.load(self.node.id(), spool).await?;
+                Ok::<_, ReplayError>(match path.split('/').collect::<Vec<_>>()[..] {
+                    ["streams", name, "download.mp4"] => Content::Download(
+                        self.download(&open, name.trim_start_matches('='), time)
+                            .await?,
+                    ),
+                    ["messages", name] => Content::Whole(self.page(&open.archive, name).await?),
+                    _ => open.get(path).await?,
+                })
+            };
+            let content = content.await;
+            if is_finished && open.archive.is_damaged.swap(false, Relaxed) {
+                open.rendered.lock().clear();
+                self.report_damage(link);
+            }
+            let content = content?;
+            // A listing changes when a segment turns out to be damaged, or a recorder returns late.
+            let is_final = is_finished
+                && (path.ends_with(".m4s")
+                    || path.contains("/init-")
+                    || path.starts_with("slides/"));
+            let content_type = match &content {
+                Content::Whole(image) if path.starts_with("slides/") => Format::of(image)
+                    .map_err(|_| ReplayError::Damaged)?
+                    .content_type(),
+                _ => content_type(path),
+            };
+            Ok(Replay {
+                room,
+                content_type,
+                lifetime_s: if is_final { FINAL_S } else { CHANGING_S },
+                content,
             })
-        };
-        let content = content.await;
-        if is_finished && open.archive.is_damaged.swap(false, Relaxed) {
-            open.rendered.lock().clear();
-            self.report_damage(link);
-        }
-        let content = content?;
-        // A listing changes when a segment turns out to be damaged, or a recorder returns late.
-        let is_final = is_finished
-            && (path.ends_with(".m4s") || path.contains("/init-") || path.starts_with("slides/"));
-        let content_type = match &content {
-            Content::Whole(image) if path.starts_with("slides/") => Format::of(image)
-                .map_err(|_| ReplayError::Damaged)?
-                .content_type(),
-            _ => content_type(path),
-        };
-        Ok(Replay {
-            room,
-            content_type,
-            lifetime_s: if is_final { FINAL_S } else { CHANGING_S },
-            content,
         })
     }
 

@@ -8,8 +8,7 @@ use object_store::{
     ClientOptions, RetryConfig,
     aws::{AmazonS3, AmazonS3Builder, S3ConditionalPut},
     client::{
-        HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-        HttpResponse, HttpService,
+        HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     },
 };
 
@@ -22,7 +21,7 @@ const UPLOAD_RATE: u64 = 125_000;
 const MAX_RESPONSE: usize = 512 << 20;
 
 #[derive(Debug, Clone)]
-struct Connection(Client<HttpRequestBody>);
+struct Connection(Client);
 
 /// Uses only PUT, GET, HEAD, DELETE and ListObjectsV2, and only the bucket's own credentials. A tenant's bucket
 /// must be at an `allowed` address.

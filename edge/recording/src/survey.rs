@@ -99,9 +99,12 @@ async fn describe(
     if let Ok(manifest) = serde_json::from_slice::<Manifest>(&manifest) {
         (recording.started_ms, recording.ended_ms) = (manifest.started_ms, manifest.ended_ms);
         (recording.is_packed, recording.finished) = (manifest.format > 1, 1);
-    } else if let Some(edge) = recording.recorders.first() {
-        let folders = storage.folders(&format!("copies/{edge}"), "").await?;
-        recording.is_packed = folders.iter().any(|folder| folder == "packs");
+    } else if !recording.recorders.is_empty() {
+        recording.is_packed = true;
+        for edge in &recording.recorders {
+            let folders = storage.folders(&format!("copies/{edge}"), "").await?;
+            recording.is_packed &= folders.iter().all(|folder| folder != "index");
+        }
         let archive = Archive::new(recording.clone(), storage, Cache::new(0));
         // A very long one ends a little early, rather than stopping the scan.
         let loaded = timeout(INDEX_TIME, archive.load_copies(true)).await;

@@ -8,7 +8,9 @@ use longspan_media::{
     GroupStart, Kind, Sample, Silence, TrackEvent, VideoCodec, aac, black_frame, recording as media,
 };
 use longspan_proto::{
-    control::{Publication, RecordingSummary, StoredRecording, store_query::Request},
+    control::{
+        Publication, RecordingSummary, StoredRecording, StoredRecordings, store_query::Request,
+    },
     ids::Generation,
     time::Time,
 };
@@ -21,7 +23,7 @@ use crate::{
     directory::Directory,
     download::Download,
     finish,
-    index::{Entry, Index, Position},
+    index::{self, Entry, Index, Position},
     manifest::Manifest,
     pages,
     replay_error::ReplayError,
@@ -94,19 +96,30 @@ fn segment(edge: &str, group: u64, frames: u32) -> (Entry, Bytes) {
     )
 }
 
-/// Uploads each in a batch of its own.
+/// Stores each in a batch of its own, in the recording's format.
 async fn record(archive: &Archive, edge: &str, segments: &[(u64, u32)]) {
     let segments = segments
         .iter()
         .map(|(group, frames)| segment(edge, *group, *frames));
-    upload(archive, edge, segments).await;
+    if archive.recording.is_packed {
+        return upload(archive, edge, segments).await;
+    }
+    for (entry, object) in segments {
+        let file = format!("copies/{edge}/index/{}.jsonl", index::sha256(&entry.line()));
+        archive.storage.put(entry.path(), object).await.unwrap();
+        archive
+            .storage
+            .put(&file, index::file(entry.line()))
+            .await
+            .unwrap();
+    }
 }
 
 async fn upload(archive: &Archive, edge: &str, segments: impl Iterator<Item = (Entry, Bytes)>) {
     let folder = TempDir::new().unwrap();
     let spools = Spools::open(folder.path().into(), 1 << 20).unwrap();
     let spool = spools.spool("rec-1");
-    let mut uploader = Uploader::new(&archive.recording, spool.clone(), edge);
+    let mut uploader = Uploader::new(spool.clone(), edge);
     for (entry, object) in segments {
         spool.push(entry, object).await.unwrap();
         uploader.upload(&archive.storage, true).await.unwrap();
@@ -231,7 +244,7 @@ async fn a_recorder_replays_its_spool_and_follows_it_into_the_store() {
         copy.pack.is_some()
     };
     assert!(!read(0).await);
-    let mut uploader = Uploader::new(&packed(), spool, "a");
+    let mut uploader = Uploader::new(spool, "a");
     uploader.upload(&archive.storage, true).await.unwrap();
     assert!(read(1).await);
     // The cache has them now.
@@ -366,30 +379,51 @@ async fn a_recording_is_copied_found_by_a_scan_and_deleted() {
 }
 
 #[tokio::test]
-async fn index_files_are_merged_while_a_reader_follows_them() {
+async fn an_unfinished_recording_of_format_1_gets_the_rest_of_its_spool_in_packs() {
     let directory = TempDir::new().unwrap();
     let archive = archive(directory.path(), recording());
-    record(&archive, "a", &[(0, 50)]).await;
-    archive.load_copies(false).await.unwrap();
-    record(
-        &archive,
-        "a",
-        &Vec::from_iter((1..106).map(|group| (group, 50))),
+    record(&archive, "a", &[(0, 50), (1, 50)]).await;
+    let message = |seq: u64| {
+        let at_ms = STARTED_MS + seq;
+        let line = json!({"t": "ev", "seq": seq, "from": "li", "at": at_ms, "class": "log", "topic": "chat", "body": "hello"});
+        let data = Bytes::from(format!("{line}\n"));
+        let entry = index::Messages {
+            from_ms: at_ms,
+            to_ms: at_ms,
+            seqs: Some((seq, seq)),
+            path: format!("copies/a/messages/{seq}.jsonl"),
+            bytes: data.len() as u64,
+            ..Default::default()
+        };
+        (Entry::Messages(entry), data)
+    };
+    let folder = TempDir::new().unwrap();
+    let spool = Spools::open(folder.path().into(), 1 << 20)
+        .unwrap()
+        .spool("rec-1");
+    for (entry, data) in [segment("a", 2, 50), message(1), message(2)] {
+        spool.push(entry, data).await.unwrap();
+    }
+    let mut uploader = Uploader::new(spool, "a");
+    uploader.upload(&archive.storage, true).await.unwrap();
+
+    let scan = survey::answer(
+        &root(directory.path()),
+        Request::Describe(StoredRecordings {
+            recordings: vec![recording()],
+        }),
     )
     .await;
-    assert_eq!(
-        archive.storage.list("copies/a/index").await.unwrap().len(),
-        7
-    );
-    archive.load_copies(false).await.unwrap();
-    let manifest = archive.manifest();
-    assert_eq!(
-        (
-            manifest.streams[0].duration_ms,
-            manifest.streams[0].spans.len()
-        ),
-        (212_000, 1)
-    );
+    assert!(!scan.unwrap().recordings[0].is_packed);
+    assert_eq!(finish(&archive).await.gaps, 0);
+    for group in 0..3 {
+        let found = archive
+            .segment("teacher", Position(Generation(1), group, 0))
+            .await;
+        assert_eq!(found.unwrap().unwrap().1, segment("a", group, 50).1);
+    }
+    let chat = pages::chat(&archive.page(0).await.unwrap());
+    assert_eq!(chat.matches("hello").count(), 2);
 }
 
 #[tokio::test]
@@ -411,8 +445,8 @@ async fn a_spool_outlasts_a_restart_without_its_truncated_file_and_has_a_limit()
     let bytes = fs::read(&last).unwrap();
     fs::write(&last, &bytes[..bytes.len() - 1]).unwrap();
 
-    let (spools, archive) = (open(), archive(directory.path(), recording()));
-    let mut uploader = Uploader::new(&recording(), spools.spool("rec-1"), "a");
+    let (spools, archive) = (open(), archive(directory.path(), packed()));
+    let mut uploader = Uploader::new(spools.spool("rec-1"), "a");
     uploader.upload(&archive.storage, false).await.unwrap();
     archive.load_copies(false).await.unwrap();
     let positions = Vec::from_iter(

@@ -5,6 +5,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use futures_util::future::BoxFuture;
 use longspan_api::Event;
 use longspan_proto::{
     ids::NodeId,
@@ -42,8 +43,6 @@ pub struct Request {
     pub hosts: Vec<String>,
     /// The IP address that it comes from.
     pub address: String,
-    /// Why it could not join as a tenant's edge now.
-    pub tenant_edge_obstacle: Option<String>,
 }
 
 /// What it gets.
@@ -65,134 +64,135 @@ pub struct Enrolled {
 
 impl Members {
     /// Accepts a machine. The same machine may ask again with the same token if it has missed the answer.
-    pub async fn enrol(
-        &self,
-        enrolment: &Enrolment,
-        request: &Request,
+    pub fn enrol<'a>(
+        &'a self,
+        enrolment: &'a Enrolment,
+        request: &'a Request,
         now: SystemTime,
-    ) -> Result<Enrolled, Error> {
-        let now_ms = now
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_millis() as u64;
-        let (store, token_id) = (self.cx.leader.store(), request.token.id_text());
-        let unusable = |error| Error::Invalid(format!("invalid certificate request: {error}"));
-        let key_bytes = key_hash(&request.certificate_request).map_err(unusable)?;
-        let key = hex(&key_bytes);
-        for _ in 0..TRIES {
-            drop(self.tokens.read().await?);
-            let Stored::<Token> {
-                value: token,
-                revision,
-                ..
-            } = store.fetch(&token_id).await?.ok_or(Refused::Unknown)?;
-            let mut tx = Transaction::default();
-            token.check(&request.token, now_ms)?;
-            if let Some((_, why)) = token.kind.scope().zip(request.tenant_edge_obstacle.clone()) {
-                return Err(Error::Invalid(why));
-            }
-            let entries = read_entries(store, "members/").await?;
-            let members: BTreeMap<NodeId, Member> = decode_all(&entries);
-            let announced = read_all(store, "controllers/").await?;
-            let again = token.used_by.iter().find_map(|id| {
-                let member = members.get(id).filter(|member| member.key == key)?;
-                Some((id.clone(), member.clone()))
-            });
-            let (node, member) = match again {
-                Some((node, member)) => {
-                    let revoked = read_entries(store, "revoked/").await?;
-                    let revocation = revoked.get(&node);
-                    let revocation =
-                        revocation.and_then(|entry| decode::<Revocation>(&entry.value));
-                    if let Some(revocation) = revocation.filter(|it| !it.accepts(Some(key_bytes))) {
-                        return Err(Error::Revoked(node, revocation.reason));
+    ) -> BoxFuture<'a, Result<Enrolled, Error>> {
+        Box::pin(async move {
+            let now_ms = now
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_millis() as u64;
+            let (store, token_id) = (self.cx.leader.store(), request.token.id_text());
+            let unusable = |error| Error::Invalid(format!("invalid certificate request: {error}"));
+            let key_bytes = key_hash(&request.certificate_request).map_err(unusable)?;
+            let key = hex(&key_bytes);
+            for _ in 0..TRIES {
+                drop(self.tokens.read().await?);
+                let Stored::<Token> {
+                    value: token,
+                    revision,
+                    ..
+                } = store.fetch(&token_id).await?.ok_or(Refused::Unknown)?;
+                let mut tx = Transaction::default();
+                token.check(&request.token, now_ms)?;
+                let entries = read_entries(store, "members/").await?;
+                let members: BTreeMap<NodeId, Member> = decode_all(&entries);
+                let announced = read_all(store, "controllers/").await?;
+                let again = token.used_by.iter().find_map(|id| {
+                    let member = members.get(id).filter(|member| member.key == key)?;
+                    Some((id.clone(), member.clone()))
+                });
+                let (node, member) = match again {
+                    Some((node, member)) => {
+                        let revoked = read_entries(store, "revoked/").await?;
+                        let revocation = revoked.get(&node);
+                        let revocation =
+                            revocation.and_then(|entry| decode::<Revocation>(&entry.value));
+                        if let Some(revocation) =
+                            revocation.filter(|it| !it.accepts(Some(key_bytes)))
+                        {
+                            return Err(Error::Revoked(node, revocation.reason));
+                        }
+                        (node, member)
                     }
-                    (node, member)
-                }
-                None => {
-                    let names = Names {
-                        running: read_all(store, "nodes/").await?,
-                        known: read_all(store, "known/").await?,
-                        revoked: read_entries(store, "revoked/").await?,
-                        members: &members,
-                        controllers: &announced,
-                    };
-                    let node = name(enrolment, request, &key, &token, &names)?;
-                    let is_same = members.get(&node).is_some_and(|old| old.key == key);
-                    // Any machine with a copy of the key would be accepted as well.
-                    if is_same && names.is_revoked(&node) {
-                        let why = "this machine still has the revoked key; remove its key.pem";
-                        return Err(Error::Revoked(node, why.to_owned()));
-                    }
-                    let member = Member {
-                        kind: token.kind.clone(),
-                        place: token.place.clone(),
-                        key: key.clone(),
-                        joined_ms: now_ms,
-                        url: url(token.kind.role(), &request.hosts),
-                        ephemeral: token.remove_after_s.map(|remove_after_s| Ephemeral {
-                            remove_after_s,
-                            removed_ms: None,
-                        }),
-                    };
-                    self.tokens.expect(&mut tx, &token_id, Some(revision));
-                    self.tokens
-                        .put(&mut tx, &token_id, &Token::clone(&token).used(&node)?)?;
-                    self.members.put(&mut tx, &node, &member)?;
-                    let revocation = names.revoked.get(&node);
-                    match entries.get(&node) {
-                        Some(old) => self.members.expect(&mut tx, &node, Some(old.revision)),
-                        None => self.members.expect(&mut tx, &node, None),
-                    }
-                    if revocation.is_some() || (entries.contains_key(&node) && !is_same) {
-                        let replaced = Revocation {
-                            reason: "another machine has joined under its name".into(),
-                            owner: format!("join token {token_id}"),
-                            since_ms: now_ms,
-                            accepted_key: None,
+                    None => {
+                        let names = Names {
+                            running: read_all(store, "nodes/").await?,
+                            known: read_all(store, "known/").await?,
+                            revoked: read_entries(store, "revoked/").await?,
+                            members: &members,
+                            controllers: &announced,
                         };
-                        tx.include(accept_key(&node, revocation, replaced, &member));
+                        let node = name(enrolment, request, &key, &token, &names)?;
+                        let is_same = members.get(&node).is_some_and(|old| old.key == key);
+                        // Any machine with a copy of the key would be accepted as well.
+                        if is_same && names.is_revoked(&node) {
+                            let why = "this machine still has the revoked key; remove its key.pem";
+                            return Err(Error::Revoked(node, why.to_owned()));
+                        }
+                        let member = Member {
+                            kind: token.kind.clone(),
+                            place: token.place.clone(),
+                            key: key.clone(),
+                            joined_ms: now_ms,
+                            url: url(token.kind.role(), &request.hosts),
+                            ephemeral: token.remove_after_s.map(|remove_after_s| Ephemeral {
+                                remove_after_s,
+                                removed_ms: None,
+                            }),
+                        };
+                        self.tokens.expect(&mut tx, &token_id, Some(revision));
+                        self.tokens
+                            .put(&mut tx, &token_id, &Token::clone(&token).used(&node)?)?;
+                        self.members.put(&mut tx, &node, &member)?;
+                        let revocation = names.revoked.get(&node);
+                        match entries.get(&node) {
+                            Some(old) => self.members.expect(&mut tx, &node, Some(old.revision)),
+                            None => self.members.expect(&mut tx, &node, None),
+                        }
+                        if revocation.is_some() || (entries.contains_key(&node) && !is_same) {
+                            let replaced = Revocation {
+                                reason: "another machine has joined under its name".into(),
+                                owner: format!("join token {token_id}"),
+                                since_ms: now_ms,
+                                accepted_key: None,
+                            };
+                            tx.include(accept_key(&node, revocation, replaced, &member));
+                        }
+                        (node, member)
                     }
-                    (node, member)
-                }
-            };
-            let event = Event::NodeEnrolled {
-                node: node.to_string(),
-                role: member.kind.role().name().into(),
-                token: token_id.clone(),
-                address: request.address.clone(),
-            };
-            tx.audit_event(format!("controller {}", enrolment.id), event);
-            match self.cx.leader.commit(tx).await {
-                Err(store::Error::Conflict) => continue,
-                committed => committed?,
-            };
-            self.refusals.lock().remove(&node);
-            // Only a controller is known by its hosts: a relay that brought a controller's would be taken for it.
-            let hosts: &[String] = match member.kind.role() {
-                Role::Controller => &request.hosts,
-                Role::Relay | Role::Edge => &[],
-            };
-            let names: Vec<String> = [node.to_string()].iter().chain(hosts).cloned().collect();
-            // Without the CA's key the machine has its request signed elsewhere.
-            let certificate = match enrolment.authority.can_sign() {
-                false => String::new(),
-                true => enrolment
-                    .sign(&request.certificate_request, &names, &member.kind, now)
-                    .map_err(unusable)?,
-            };
-            let mut controllers = controllers(enrolment, &members, &announced);
-            controllers.extend(member.url.filter(|url| !controllers.contains(url)));
-            return Ok(Enrolled {
-                node,
-                role: member.kind.role(),
-                tenant: member.kind.scope().map(|scope| scope.tenant),
-                place: member.place,
-                certificate,
-                controllers,
-            });
-        }
-        Err(store::Error::Conflict.into())
+                };
+                let event = Event::NodeEnrolled {
+                    node: node.to_string(),
+                    role: member.kind.role().name().into(),
+                    token: token_id.clone(),
+                    address: request.address.clone(),
+                };
+                tx.audit_event(format!("controller {}", enrolment.id), event);
+                match self.cx.leader.commit(tx).await {
+                    Err(store::Error::Conflict) => continue,
+                    committed => committed?,
+                };
+                self.refusals.lock().remove(&node);
+                // Only a controller is known by its hosts: a relay that brought a controller's would be taken for it.
+                let hosts: &[String] = match member.kind.role() {
+                    Role::Controller => &request.hosts,
+                    Role::Relay | Role::Edge => &[],
+                };
+                let names: Vec<String> = [node.to_string()].iter().chain(hosts).cloned().collect();
+                // Without the CA's key the machine has its request signed elsewhere.
+                let certificate = match enrolment.authority.can_sign() {
+                    false => String::new(),
+                    true => enrolment
+                        .sign(&request.certificate_request, &names, &member.kind, now)
+                        .map_err(unusable)?,
+                };
+                let mut controllers = controllers(enrolment, &members, &announced);
+                controllers.extend(member.url.filter(|url| !controllers.contains(url)));
+                return Ok(Enrolled {
+                    node,
+                    role: member.kind.role(),
+                    tenant: member.kind.scope().map(|scope| scope.tenant),
+                    place: member.place,
+                    certificate,
+                    controllers,
+                });
+            }
+            Err(store::Error::Conflict.into())
+        })
     }
 }
 
@@ -307,7 +307,7 @@ fn name(
     let is_controller = |name: &str| {
         *enrolment.id == *name
             || names.controllers.contains_key(name)
-            || controllers.iter().any(|url| host(url) == Some(name))
+            || controllers.iter().any(|url| has_host(url, name))
     };
     match &request.name {
         None => {
@@ -334,10 +334,9 @@ fn name(
     }
 }
 
-/// The host of `https://host:port`.
-fn host(url: &str) -> Option<&str> {
-    let (_, rest) = url.split_once("://")?;
-    rest.rsplit_once(':').map(|(host, _)| host)
+fn has_host(url: &str, host: &str) -> bool {
+    url.parse::<http::Uri>()
+        .is_ok_and(|url| url.host() == Some(host))
 }
 
 /// Where nodes reach a controller that joined.

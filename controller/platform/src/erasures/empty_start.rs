@@ -67,18 +67,8 @@ impl Services {
             return Ok(Vec::new());
         };
         let name = room.clone();
-        let known = (self.cx.backbone).inspect(move |state| {
-            (
-                query::obstacle_to_clearing(state, &name),
-                query::edges_of(state, &name),
-            )
-        });
-        let (obstacle, edges) = known.await?;
-        if let Some(why) = obstacle {
-            return Err(Error::Refused(format!(
-                "room {room} cannot start empty: {why}; upgrade it, or use a new room name"
-            )));
-        }
+        let edges = (self.cx.backbone).inspect(move |state| query::edges_of(state, &name));
+        let edges = edges.await?;
         let erasure = control::Erasure {
             tenant: room.tenant.to_string(),
             room: room.room.to_string(),
@@ -86,9 +76,7 @@ impl Services {
             before_ms: unix_ms(),
             only_messages: true,
         };
-        let erased = self
-            .erase_at_group(group, None, erasure.clone(), false)
-            .await;
+        let erased = self.erase_at_group(group, erasure.clone(), false).await;
         erased.map_err(|why| {
             Error::Unavailable(format!(
                 "room {room} cannot start empty now: placement group {group}: {why}"

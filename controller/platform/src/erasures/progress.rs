@@ -65,7 +65,7 @@ impl Attempt {
     /// of all groups is still to come.
     fn has_reached_late_edge(&self, targets: &Targets) -> bool {
         let is_reached = |(id, node): (&NodeId, &TargetNode)| {
-            node.keeps_events && self.awaits_node(id, node) && !self.pending.nodes.contains_key(id)
+            node.is_edge && self.awaits_node(id, node) && !self.pending.nodes.contains_key(id)
         };
         self.is_retry && self.pending.groups.is_empty() && targets.nodes.iter().any(is_reached)
     }
@@ -203,10 +203,10 @@ impl Services {
         let mut connected = BTreeSet::new();
         for &is_check in rounds {
             let groups = targets.groups.iter();
-            let groups = groups.filter(|(group, _)| is_check || attempt.awaits_group(**group));
-            let queries = groups.map(|(group, obstacle)| {
+            let groups = groups.filter(|group| is_check || attempt.awaits_group(**group));
+            let queries = groups.map(|group| {
                 let erasure = attempt.erasure.scope.message();
-                let erased = self.erase_at_group(*group, obstacle.clone(), erasure, is_check);
+                let erased = self.erase_at_group(*group, erasure, is_check);
                 async move { (*group, erased.await) }
             });
             for (group, result) in join_all(Vec::from_iter(queries)).await {
@@ -229,11 +229,9 @@ impl Services {
     pub(super) async fn erase_at_group(
         &self,
         group: GroupId,
-        obstacle: Option<String>,
         erasure: control::Erasure,
         is_repeated: bool,
     ) -> Result<Erased, String> {
-        obstacle.map_or(Ok(()), Err)?;
         let request = group_query::Request::Erase(GroupErasure {
             erasure: Some(erasure),
             is_repeated,
@@ -258,10 +256,11 @@ impl Services {
             .iter()
             .filter(|attempt| attempt.awaits_node(id, node));
         let erasures = Vec::from_iter(waiting.map(|attempt| attempt.erasure.scope.message()));
-        // For a participant, an older edge would read all rooms again. The log's announcement is enough for it.
-        let mut of_views = erasures.clone();
-        of_views
-            .retain(|erasure| node.keeps_events || (node.is_edge && erasure.identity.is_empty()));
+        let of_views = if node.is_edge {
+            erasures.clone()
+        } else {
+            Vec::new()
+        };
         let requests = [
             (Request::EraseViews as fn(_) -> _, of_views),
             (Request::EraseRecords, erasures),

@@ -12,7 +12,6 @@ use longspan_proto::{
         GroupErasure, JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor,
         group_query::Request, journal_change::Change,
     },
-    features::LATE_VISITS,
     ids::RoomName,
 };
 use tokio::time::sleep;
@@ -62,7 +61,7 @@ impl RoomLogs {
     /// The deliveries that are due, those of the oldest events first.
     async fn poll_journals(&self) -> Vec<Backlog> {
         sleep(POLL_INTERVAL).await;
-        let groups = self.backbone.inspect(query::groups_with_journals).await;
+        let groups = self.backbone.inspect(query::group_ids).await;
         let (groups, mut polls) = (groups.unwrap_or_default(), Vec::new());
         sleep(POLL_INTERVAL * (groups.len().saturating_sub(1) / GROUPS_PER_INTERVAL) as u32).await;
         for group in groups {
@@ -118,8 +117,6 @@ impl RoomLogs {
         let rooms = Vec::from_iter(due.iter().map(|(room, ..)| RoomName::clone(room)));
         let known = self.backbone.inspect(move |state| {
             let outlook = Outlook {
-                has_autonomy: query::lacks_autonomy(state).is_none(),
-                has_late_visits: query::all_have(state, LATE_VISITS),
                 is_just_back: query::is_just_back(state, group),
                 is_any_edge_away: query::is_any_edge_away(state),
             };
@@ -179,11 +176,7 @@ impl RoomLogs {
         let end = RoomEnd {
             last_seq: status.last_seq,
             reason: reason.into(),
-            at_ms: if outlook.has_autonomy {
-                overdue_end(status, control, now_ms)
-            } else {
-                0
-            },
+            at_ms: overdue_end(status, control, now_ms),
         };
         self.change_journal(group, room, Change::End(end)).await
     }

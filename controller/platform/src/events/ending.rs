@@ -17,9 +17,6 @@ const MAX_WAIT_MS: u64 = 300_000;
 /// What the leader knows of the nodes, for the journals of one group.
 #[derive(Debug, Default)]
 pub(super) struct Outlook {
-    /// All members of groups read the time of an end.
-    pub has_autonomy: bool,
-    pub has_late_visits: bool,
     pub is_just_back: bool,
     pub is_any_edge_away: bool,
 }
@@ -47,7 +44,8 @@ pub(super) fn merge(
     }
     let one_class = BacklogMerge {
         last_late_ms: backlog.last_late_ms,
-        adds_late_visits: outlook.has_late_visits,
+        // Stored log entries without it are applied without their late visits.
+        adds_late_visits: true,
         ..BacklogMerge::default()
     };
     Some(match is_live && has_unseen_users {
@@ -165,7 +163,11 @@ mod tests {
             true,
             0,
         );
-        assert_eq!(rules, Some(BacklogMerge::default()));
+        let one_class = BacklogMerge {
+            adds_late_visits: true,
+            ..BacklogMerge::default()
+        };
+        assert_eq!(rules, Some(one_class));
     }
 
     #[test]

@@ -134,7 +134,7 @@ impl RoomLogs {
         page: JournalPage,
     ) -> Result<Vec<(GroupId, GroupReply)>, Error> {
         let own = self.group_of(room).await?;
-        let groups = self.backbone.inspect(query::groups_with_journals).await?;
+        let groups = self.backbone.inspect(query::group_ids).await?;
         let is_known = self.rooms.control(room).await?.is_some();
         let mut queries = Vec::new();
         for group in &groups {

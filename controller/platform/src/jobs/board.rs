@@ -6,7 +6,6 @@ use longspan_api::LimitUsage;
 use longspan_core::state::{Conn, jobs::JobEdge, query};
 use longspan_proto::{
     control::{Job, Jobs, answer::Reply, job::Task, query::Request},
-    features::{AUTONOMY, CAPACITY},
     ids::NodeId,
 };
 use parking_lot::Mutex;
@@ -82,15 +81,14 @@ impl Board {
         }
     }
 
-    /// Whether the report of an edge that can start jobs by itself is up to date; with `is_strict`, whether it has come
+    /// Whether the report of an edge is up to date; with `is_strict`, whether it has come
     /// since the last round. If not, the edge is asked in this one.
     pub fn is_current(&self, id: &NodeId, is_strict: bool) -> bool {
         let Contacts { edges, queries } = &mut *self.0.lock();
         let (Some(edge), Some(queries)) = (edges.get(id), queries.get_mut(id)) else {
             return false;
         };
-        let is_current = !AUTONOMY.is_in(edge.info.features)
-            || (edge.is_present() && (queries.has_answered || !is_strict));
+        let is_current = edge.is_present() && (queries.has_answered || !is_strict);
         queries.asked.take_if(|_| !is_current);
         is_current
     }
@@ -199,7 +197,7 @@ impl Board {
             let jobs = Jobs {
                 jobs,
                 keeps_transcodes: is_new_leader,
-                is_ephemeral: edge.info.is_ephemeral && CAPACITY.is_in(edge.info.features),
+                is_ephemeral: edge.info.is_ephemeral,
             };
             tokio::spawn(ask(self.0.clone(), backbone.clone(), id.clone(), jobs));
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use longspan_proto::{
     control::{JobStatus, JobStatuses},
-    features::RECORDING_PACKS,
     ids::{NodeId, Region},
     share::{self, Tally},
 };
@@ -17,7 +16,7 @@ pub const MAX_JOBS: usize = 200;
 /// An edge that serves the room is preferred while it has at most this many jobs more than another.
 const NEARNESS: usize = 20;
 
-/// All edges that understand jobs.
+/// All edges that take jobs.
 pub type Edges = BTreeMap<NodeId, Edge>;
 
 /// What is known of an edge.
@@ -42,8 +41,6 @@ pub struct Need<'a> {
     pub directory: Option<&'a str>,
     /// It receives data, for which the edge needs room.
     pub spools: bool,
-    /// It needs the feature `recording_packs`.
-    pub packs: bool,
 }
 
 impl Edge {
@@ -73,9 +70,6 @@ impl Edge {
                 Some("it is outside the room's residency")
             }
             None => Some("it does not respond"),
-            _ if need.packs && !RECORDING_PACKS.is_in(self.info.features) => {
-                Some("it runs an older release")
-            }
             _ if need.directory.is_some_and(is_other) => {
                 Some("its recording.directory is another one")
             }
@@ -148,7 +142,7 @@ pub fn explain_by<'a>(edges: &'a Edges, obstacle: impl Fn(&'a Edge) -> Option<&'
     };
     let reasons: Vec<_> = reasons.into_iter().take(8).map(reason).collect();
     match reasons.is_empty() {
-        true => "no edge of this release is connected".into(),
+        true => "no edge is connected".into(),
         false => reasons.join("; "),
     }
 }

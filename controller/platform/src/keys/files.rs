@@ -7,6 +7,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use futures_util::future::BoxFuture;
 use longspan_proto::text;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -58,31 +59,33 @@ fn read(file: &Path) -> Result<Content, Box<dyn std::error::Error>> {
 }
 
 /// Follows the file. While it is missing or invalid, its last keys stay in the store.
-pub async fn follow(settings: &Settings, store: &dyn Store) {
-    let (mut imported, mut logged) = (None::<(Content, Instant)>, String::new());
-    loop {
-        let file = settings.key_file.as_deref().filter(|file| file.exists());
-        let result = match file.map(|file| read(file).map_err(|why| why.to_string())) {
-            None => Ok(()),
-            Some(Ok(content)) => match &imported {
-                Some((before, at)) if *before == content && at.elapsed() < RECHECK => Ok(()),
-                _ => match import(settings, store, &content).await {
-                    Ok(_) => {
-                        imported = Some((content, Instant::now()));
-                        Ok(())
-                    }
-                    Err(why) => Err(why.to_string()),
+pub fn follow<'a>(settings: &'a Settings, store: &'a dyn Store) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let (mut imported, mut logged) = (None::<(Content, Instant)>, String::new());
+        loop {
+            let file = settings.key_file.as_deref().filter(|file| file.exists());
+            let result = match file.map(|file| read(file).map_err(|why| why.to_string())) {
+                None => Ok(()),
+                Some(Ok(content)) => match &imported {
+                    Some((before, at)) if *before == content && at.elapsed() < RECHECK => Ok(()),
+                    _ => match import(settings, store, &content).await {
+                        Ok(_) => {
+                            imported = Some((content, Instant::now()));
+                            Ok(())
+                        }
+                        Err(why) => Err(why.to_string()),
+                    },
                 },
-            },
-            Some(Err(why)) => Err(why),
-        };
-        let why = result.err().unwrap_or_default();
-        if !why.is_empty() && why != logged {
-            tracing::warn!(why, "cannot import auth.jwt_keys; retrying");
+                Some(Err(why)) => Err(why),
+            };
+            let why = result.err().unwrap_or_default();
+            if !why.is_empty() && why != logged {
+                tracing::warn!(why, "cannot import auth.jwt_keys; retrying");
+            }
+            logged = why;
+            sleep(INTERVAL).await;
         }
-        logged = why;
-        sleep(INTERVAL).await;
-    }
+    })
 }
 
 /// The error for a key that no file has, with the reason if this controller's file is not valid.

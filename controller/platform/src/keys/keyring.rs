@@ -69,8 +69,8 @@ impl Stored {
         }
     }
 
-    /// The union of all key files, without bound and revoked keys. Edges take it only if it is newer than theirs, so
-    /// the file of a controller that is not upgraded yet is not replaced by older ones.
+    /// The union of all key files, without bound and revoked keys. A controller that joins gets it, and so do edges of
+    /// `release_0_9`, which take it only if it is newer than theirs.
     fn file(&self) -> Result<Option<UserKeys>, Error> {
         let Some(newest) = self.files.values().map(|file| file.changed_ms).max() else {
             return Ok(None);
@@ -84,7 +84,7 @@ impl Stored {
             .filter_map(|(id, mut key)| Some((id, key.secrets.pop()?)))
             .collect();
         if keys.is_empty() {
-            // Older edges keep their keys rather than take an empty file.
+            // Edges of `release_0_9` keep their keys rather than take an empty file.
             keys.insert(PLACEHOLDER, hex(&random::<32>()?));
         }
         Ok(Some(UserKeys {

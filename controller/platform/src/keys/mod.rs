@@ -20,7 +20,6 @@ use std::{
 
 use longspan_api::{Applied, KeyKind, NewSigningKey, SigningKey};
 use longspan_clock::unix_ms;
-use longspan_core::state::query;
 use longspan_proto::{ids::Tenant, text::hex};
 use longspan_store::{Author, Collection, Limit, Resource, Transaction};
 use serde::{Deserialize, Serialize};
@@ -212,7 +211,7 @@ impl Unbound {
         )];
         if self.secrets.len() > 1 {
             warnings.push(format!(
-                "has different secrets in the key files of {}; all are accepted, but older edges get only the newest",
+                "has different secrets in the key files of {}; all are accepted",
                 self.controllers.join(", ")
             ));
         }
@@ -358,22 +357,9 @@ impl SigningKeys {
         })
     }
 
-    /// Confines a key from key files to one tenant. Older edges lose it.
-    pub async fn bind(
-        &self,
-        id: &str,
-        tenant: &Tenant,
-        force: bool,
-        author: &Author,
-    ) -> Result<Applied, Error> {
+    /// Confines a key from key files to one tenant.
+    pub async fn bind(&self, id: &str, tenant: &Tenant, author: &Author) -> Result<Applied, Error> {
         self.tenants.get(tenant).await?;
-        let older = self.cx.backbone.inspect(query::older_edges).await?;
-        if !force && !older.is_empty() {
-            return Err(Error::Refused(format!(
-                "these edges cannot enforce a binding, and would refuse the key's tokens: {}; upgrade them, or use force",
-                older.join(", ")
-            )));
-        }
         let stored = self.stored().await?.ok_or_else(|| not_found(id))?;
         let unbound = stored.unbound()?.remove(id);
         let bound = self.cx.change(|tx| {

@@ -1,7 +1,10 @@
 //! Parses public keys for RS256, ES256 and EdDSA: PEM, JWK and JWKS (RFC 7517, RFC 7518 §6, RFC 8037). Pure.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use rustls::pki_types::{SubjectPublicKeyInfoDer, pem::PemObject};
+use rustls::pki_types::{
+    SubjectPublicKeyInfoDer,
+    pem::{self, PemObject},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use x509_parser::{
@@ -38,9 +41,16 @@ pub fn parse(text: &str) -> Result<PublicKey, String> {
             &serde_json::from_str(text).map_err(|why| format!("invalid JSON: {why}"))?,
         );
     }
-    let lines: Vec<&str> = text.lines().map(str::trim).collect();
-    let der = SubjectPublicKeyInfoDer::from_pem_slice(lines.join("\n").as_bytes())
-        .map_err(|_| "expected a JWK, or PEM that starts with -----BEGIN PUBLIC KEY-----")?;
+    let der =
+        SubjectPublicKeyInfoDer::from_pem_slice(text.as_bytes()).map_err(|why| match why {
+            pem::Error::NoItemsFound => {
+                "expected a JWK, or PEM that starts with -----BEGIN PUBLIC KEY-----".into()
+            }
+            pem::Error::MissingSectionEnd { .. } => {
+                "invalid PEM: no line starts with -----END PUBLIC KEY-----".into()
+            }
+            why => format!("invalid PEM: {why}"),
+        })?;
     let (_, info) =
         SubjectPublicKeyInfo::from_der(&der).map_err(|why| format!("invalid key: {why}"))?;
     let base64 = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
@@ -146,7 +156,13 @@ mod tests {
             let pair = KeyPair::generate_for(algorithm).unwrap();
             let key = parse(&pair.public_key_pem()).unwrap();
             assert_eq!(key.jwk["kty"], kty);
-            let saved = format!("\u{feff}{}", pair.public_key_pem().replace('\n', " \r\n  "));
+            let saved = format!("\u{feff}{}", pair.public_key_pem().replace('\n', "\r\n"));
+            let indented = pair.public_key_pem().replace('\n', "\n  ");
+            assert!(
+                parse(&indented)
+                    .unwrap_err()
+                    .contains("no line starts with -----END")
+            );
             assert_eq!(parse(&saved).as_ref(), Ok(&key));
             assert_eq!(parse(&key.jwk.to_string()).as_ref(), Ok(&key));
             let set = json!({"keys": [{"kty": "oct", "k": "c2VjcmV0"}, key.jwk]});

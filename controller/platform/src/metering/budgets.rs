@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use longspan_api::{BudgetState, NetSpending, Spending, TariffRequest};
 use longspan_clock::unix_ms;
 use longspan_core::state::{State, Tariff, query};
-use longspan_proto::{features::TARIFFS, ids::Net};
+use longspan_proto::ids::Net;
 use longspan_store::{Author, Resource, Transaction};
 use longspan_telemetry::usage::HOUR_MS;
 use metrics::{describe_gauge, gauge};
@@ -94,19 +94,8 @@ impl Metering {
         change: &TariffRequest,
         author: &Author,
     ) -> Result<NetSpending, Error> {
-        let read = |it: &State| {
-            (
-                query::tariffs(it),
-                query::linked_regions(it),
-                query::controller_without(it, TARIFFS),
-            )
-        };
-        let (tariffs, linked, old_controller) = self.cx.backbone.inspect(read).await?;
-        if let Some(old) = old_controller {
-            return Err(Error::Refused(format!(
-                "controller {old} does not support tariffs; upgrade or remove it"
-            )));
-        }
+        let read = |it: &State| (query::tariffs(it), query::linked_regions(it));
+        let (tariffs, linked) = self.cx.backbone.inspect(read).await?;
         let is_known =
             tariffs.contains_key(net) || linked.contains_key(net) || *net == Net::internet();
         if !is_known && !change.force {

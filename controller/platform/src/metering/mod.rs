@@ -25,7 +25,6 @@ use longspan_clock::unix_ms;
 use longspan_core::state::{Tariff, query};
 use longspan_proto::{
     control::{BacklogQuery, answer::Reply, query::Request},
-    features::{HISTORY, USAGE},
     ids::NodeId,
 };
 use longspan_store::Collection;
@@ -183,20 +182,13 @@ impl Metering {
             }
             let round = async {
                 let setting = self.cx.archive.setting().read().await?.get(&()).cloned();
-                let older = self
-                    .cx
-                    .backbone
-                    .inspect(|state| query::controller_without(state, HISTORY));
-                match setting {
-                    None => self.old_days.take_back(&self.ledger).await?,
-                    Some(setting) if setting.is_returning => {}
-                    Some(setting) => {
-                        let due = Some((hour, setting.changed_ms));
-                        if archived != due && older.await?.is_none() {
-                            self.old_days.hand_over(&self.ledger, now_ms).await?;
-                            archived = due;
-                        }
+                let due = Some((hour, setting.as_ref().map(|setting| setting.changed_ms)));
+                if archived != due {
+                    if setting.is_some_and(|setting| !setting.is_returning) {
+                        self.old_days.hand_over(&self.ledger, now_ms).await?;
                     }
+                    self.old_days.delete_expired().await?;
+                    archived = due;
                 }
                 Ok::<_, Error>(())
             };
@@ -224,8 +216,5 @@ impl Metering {
 
 /// Why the leader gets no usage from a node.
 fn why_uncollected(node: &api::Node) -> Option<&'static str> {
-    if node.info.lacks.iter().any(|it| it == USAGE.name) {
-        return Some("it runs an older release");
-    }
     (!node.up).then_some("it is down; its last usage is counted when it returns")
 }

@@ -1,5 +1,5 @@
-//! Hands the days that can no longer change from the ledger to the [archive](longspan_store::archive), and back when
-//! there is no database. A part keeps its ID, such as `days/2026-12-26/00`.
+//! Hands the days that can no longer change from the ledger to the [archive](longspan_store::archive).
+//! A part keeps its ID, such as `days/2026-12-26/00`.
 
 use std::{ops::Range, sync::Arc};
 
@@ -109,7 +109,7 @@ impl OldDays {
         Ok(totals)
     }
 
-    /// Moves old days to the archive, and deletes those that have expired there.
+    /// Moves old days to the archive.
     pub async fn hand_over(&self, ledger: &Ledger, now_ms: u64) -> Result<(), Error> {
         let prefix = Part::<Row>::key(&"days/".to_owned());
         // After a long outage an old day may still lack some of its hours. They are read first, because they move into it.
@@ -132,29 +132,15 @@ impl OldDays {
             });
             moved.await?;
         }
+        Ok(())
+    }
+
+    /// Deletes the old days that have expired.
+    pub async fn delete_expired(&self) -> Result<(), Error> {
+        let now_ms = self.cx.retention_ms().await?;
         Ok(self
             .shelf
             .delete_expired(&Default::default(), now_ms)
             .await?)
-    }
-
-    /// Returns the days that the store has to the ledger, where earlier releases find them.
-    pub async fn take_back(&self, ledger: &Ledger) -> Result<(), Error> {
-        let ids: Vec<String> = self
-            .shelf
-            .read()
-            .await?
-            .all()
-            .map(|(id, _)| id.clone())
-            .collect();
-        for id in ids {
-            let _moving = self.moving.write().await;
-            let moved = self.cx.change(|tx| match self.shelf.delete(tx, &id)? {
-                Some(OldPart { rows }) => Ok(ledger.totals.put(tx, &id, &Part { rows })?),
-                None => Ok(()),
-            });
-            moved.await?;
-        }
-        Ok(())
     }
 }

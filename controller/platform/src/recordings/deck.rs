@@ -4,7 +4,6 @@ use longspan_api as api;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     control::{self, Bucket, StoredRecording},
-    features::SLIDES,
     ids::{NodeId, Room, RoomName, Tenant},
 };
 use longspan_store::{Limit, Resource};
@@ -62,10 +61,6 @@ impl Resource for Deck {
     const LIMIT: Limit = Limit::shared(500_000, "decks of slides", "delete unused ones");
     const VERSION: u32 = 2;
     type Id = String;
-
-    fn version(&self) -> u32 {
-        if self.moving.is_some() { 2 } else { 1 }
-    }
 
     fn tenant(&self, _: &String) -> Option<Tenant> {
         Some(self.tenant.clone())
@@ -131,15 +126,17 @@ impl Deck {
             room,
             directory: self.store.is_none().then_some(&self.directory),
             spools: false,
-            packs: true,
         }
     }
 
     /// The edges that read its store: those in its country if there are any, so that the pages travel over the backbone. `asking`
     /// is the first if it is one of them.
     pub fn holders(&self, room: &RoomActivity, edges: &Edges, asking: &NodeId) -> Vec<NodeId> {
-        let mut able =
-            Vec::from_iter(able(edges).filter(|edge| edge.obstacle(self.need(room)).is_none()));
+        let mut able = Vec::from_iter(
+            edges
+                .values()
+                .filter(|edge| edge.obstacle(self.need(room)).is_none()),
+        );
         let is_near = |edge: &&Edge| edge.info.country == self.country;
         if self.store.is_some() && able.iter().any(is_near) {
             able.retain(is_near);
@@ -192,11 +189,4 @@ impl Deck {
             problems: Vec::from_iter(self.problem(edges)),
         }
     }
-}
-
-/// The edges that know slides and exports.
-pub(super) fn able(edges: &Edges) -> impl Iterator<Item = &Edge> {
-    edges
-        .values()
-        .filter(|edge| SLIDES.is_in(edge.info.features))
 }

@@ -2,10 +2,9 @@
 
 use longspan_api as api;
 use longspan_clock::unix_ms;
-use longspan_core::state::{State, jobs::RoomActivity, query};
+use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     control::{Bucket, Job, JobStatus, Transfer, job::Task},
-    features::DECK_MOVES,
     ids::NodeId,
 };
 use longspan_store::{Author, Resource};
@@ -95,10 +94,7 @@ impl Deck {
             }
             let mut need = self.need(&room);
             need.directory = has_directory.then_some(&self.directory);
-            let able = edges
-                .values()
-                .filter(|edge| DECK_MOVES.is_in(edge.info.features));
-            other.worker = choose(able, need, &[]).map(|edge| Worker::new(edge, now_ms));
+            other.worker = choose(edges.values(), need, &[]).map(|edge| Worker::new(edge, now_ms));
         }
         let is_abandoned = (1..now_ms.saturating_sub(GONE_MS)).contains(&other.unwanted_ms);
         self.moving = Some(other).filter(|_| !is_abandoned);
@@ -155,10 +151,6 @@ impl Decks {
             .await?;
         let refused =
             |why: &str| Error::Refused(format!("cannot move {id} to {}: {why}", to.escape_debug()));
-        let older = |state: &State| query::job_node_without(state, DECK_MOVES);
-        if let Some(node) = self.0.cx.backbone.inspect(older).await? {
-            return Err(refused(&format!("{node} runs an older release")));
-        }
         let begun = self.0.cx.change(|tx| {
             let store = self.0.stores.get(tx, to)?;
             let store =

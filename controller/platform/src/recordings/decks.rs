@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use longspan_api as api;
 use longspan_clock::unix_ms;
-use longspan_core::state::{jobs::RoomActivity, query};
+use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     control::{
         self, DecksReply, DeleteDeck, Job, StoredRecording, decks_request::Action, job::Task,
@@ -16,7 +16,7 @@ use longspan_store::{Author, BULK, Collection, Resource, Transaction};
 
 use super::{
     Recordings,
-    deck::{DAY_MS, Deck, able},
+    deck::{DAY_MS, Deck},
     of_room,
     recording::GONE_MS,
     stores,
@@ -240,9 +240,6 @@ impl Decks {
         if !is_id(&asked.id) || asked.title.chars().count() > MAX_TITLE {
             return Err(Error::Invalid("the deck's ID or title is invalid".into()));
         }
-        cx.backbone
-            .inspect(|state| query::check_slides(state, "slides"))
-            .await??;
         let (activity, max_bytes) = (
             self.0.settled_activity(room).await?,
             self.room_left(&room.tenant).await?,
@@ -279,7 +276,7 @@ impl Decks {
                 && deck.store.is_none()
                 && board.edges(|edges| {
                     let best = choose(
-                        able(edges).filter(|edge| !edge.info.http.is_empty()),
+                        edges.values().filter(|edge| !edge.info.http.is_empty()),
                         deck.need(&activity),
                         &[],
                     );
@@ -297,7 +294,7 @@ impl Decks {
             let need = deck.need(&activity);
             let url = board.edges(|edges| {
                 let other = choose(
-                    able(edges).filter(|edge| !edge.info.http.is_empty()),
+                    edges.values().filter(|edge| !edge.info.http.is_empty()),
                     need,
                     &[],
                 );
@@ -476,7 +473,7 @@ impl Feature for Decks {
                 || unix_ms() > deck.deleted_ms + GONE_MS;
             if worker.is_none() && !is_needed {
                 deck.worker =
-                    choose(able(edges), deck.need(&room), &[]).map(|edge| edge.info.id.clone());
+                    choose(edges.values(), deck.need(&room), &[]).map(|edge| edge.info.id.clone());
             }
         });
         Ok(false)

@@ -7,10 +7,9 @@ use std::{
 
 use longspan_api::{self as api, ExportState, RecordingState, RoomEventType};
 use longspan_clock::unix_ms;
-use longspan_core::state::{jobs::RoomActivity, query};
+use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     control::{Bucket, ExportCopy, Job, JobStatus, StoredExport, StoredRecording, job::Task},
-    features::{LIVEKIT_APPS, SLIDES},
     ids::{NodeId, Tenant},
 };
 use longspan_store::{Author, Table};
@@ -35,7 +34,6 @@ const ATTEMPTS: u32 = 5;
 /// Why an edge cannot export, if it cannot.
 fn obstacle<'a>(edge: &'a Edge, need: Need) -> Option<&'a str> {
     edge.obstacle(need).or(match &edge.report {
-        _ if !SLIDES.is_in(edge.info.features) => Some("it runs an older release"),
         _ if !edge.info.is_free => Some("it is cordoned, draining or not attached to a relay"),
         Some(report) if report.transcode_slots == 0 => Some("transcoding.jobs is 0"),
         Some(report) if !report.transcode_refusal.is_empty() => Some(&report.transcode_refusal),
@@ -94,10 +92,7 @@ pub(super) fn next_exports(
         let able = free
             .iter()
             .copied()
-            .filter(|edge| obstacle(edge, need).is_none())
-            .filter(|edge| {
-                recording.progress.egress.is_none() || LIVEKIT_APPS.is_in(edge.info.features)
-            });
+            .filter(|edge| obstacle(edge, need).is_none());
         if let Some(chosen) = choose(able, need, &[]) {
             *running += 1;
             free.retain(|edge| edge.info.id != chosen.info.id);
@@ -280,9 +275,6 @@ impl Recordings {
         tenant: Option<&Tenant>,
         author: &Author,
     ) -> Result<api::Recording, Error> {
-        (self.cx.backbone)
-            .inspect(|state| query::check_slides(state, "exports"))
-            .await??;
         let found = self.find(id, tenant).await?;
         let is_due = |recording: &Recording| {
             let export = recording.progress.export.as_ref();

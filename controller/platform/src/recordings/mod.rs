@@ -172,16 +172,6 @@ impl Recordings {
         self.activity(room).await
     }
 
-    /// Fails while a node runs a release without format 2.
-    async fn require_packs(&self, what: &str) -> Result<(), Error> {
-        match self.cx.backbone.inspect(query::node_without_packs).await? {
-            Some(node) => Err(Error::Refused(format!(
-                "{what} needs a newer release on {node}"
-            ))),
-            None => Ok(()),
-        }
-    }
-
     /// A recording of this tenant, or of any, whose objects exist.
     async fn find(&self, id: &str, tenant: Option<&Tenant>) -> Result<Arc<Recording>, Error> {
         let found = self
@@ -308,12 +298,6 @@ impl Recordings {
         egress: Option<&Egress>,
     ) -> Result<String, Error> {
         let (room, suffix) = (&self.activity(name).await?, hex(&random::<3>()?));
-        let is_packed = self
-            .cx
-            .backbone
-            .inspect(query::node_without_packs)
-            .await?
-            .is_none();
         let started = self.cx.change_state(|tx| {
             // Concurrent starts conflict on the room's control. The cache may have that before it has the recording.
             if let Some(announced) = self
@@ -348,7 +332,7 @@ impl Recordings {
                     down: &Default::default(),
                     webhooks,
                 };
-                let new = plan(&all, &stores, name, (&suffix, is_packed), author, &facts)?;
+                let new = plan(&all, &stores, name, &suffix, author, &facts)?;
                 // Until the next poll, so that rooms that start together are spread.
                 for recorder in &new.progress.recorders {
                     edges
@@ -539,7 +523,7 @@ fn plan(
     all: &Table<Recording>,
     stores: &Table<Store>,
     name: &RoomName,
-    (suffix, is_packed): (&str, bool),
+    suffix: &str,
     author: Option<&Author>,
     facts: &Facts,
 ) -> Result<Recording, Error> {
@@ -559,17 +543,8 @@ fn plan(
         .published_ms
         .filter(|it| author.is_none() && *it + CACHED_MS >= now_ms);
     let near = room.origins.iter().find_map(|it| facts.edges.get(it));
-    let store = match &room.older_edges[..] {
-        [] => stores::choose(
-            stores,
-            &name.tenant,
-            room,
-            near.map_or("", |it| &it.info.country),
-        ),
-        [edge, ..] => Err(format!(
-            "{edge} serves the room with an older release, and cannot tell users that it is recorded"
-        )),
-    };
+    let near = near.map_or("", |it| &it.info.country);
+    let store = stores::choose(stores, &name.tenant, room, near);
     let chosen = store.as_ref().ok().copied().flatten();
     let mut recording = Recording {
         id: longspan_store::archive::time_id(PREFIX, now_ms) + suffix,
@@ -580,7 +555,7 @@ fn plan(
         store: chosen.map(|it| it.name.clone()),
         progress: Progress {
             country: chosen.map(|it| it.country.clone()).unwrap_or_default(),
-            is_packed,
+            is_packed: true,
             ..Progress::default()
         },
     };

@@ -38,7 +38,6 @@ impl Recording {
             self.store.is_none() || other.is_some_and(|other| other.store.is_none());
         Need {
             directory: has_directory.then_some(&self.progress.directory),
-            packs: true,
             ..need
         }
     }
@@ -119,7 +118,6 @@ impl Recordings {
         to: &str,
         author: &Author,
     ) -> Result<api::Recording, Error> {
-        self.require_packs("moving recordings").await?;
         let found = self.find(id, None).await?;
         let room = found.confined(&self.settled_activity(&found.name()).await?);
         let store = self.stores.read().await?.get(&to.to_owned()).cloned();

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{
     control::{Job, Publication, Witness, job::Task},
-    features::RECORDING_PACKS,
     ids::NodeId,
 };
 
@@ -94,9 +93,8 @@ impl Recording {
         let all = self.progress.published.iter().rev();
         let mut last = all.filter(|known| streams.insert(&known.publication.stream));
         last.any(|known| {
-            let edge = facts.edges.get(&known.edge);
-            let reports = edge.is_some_and(|edge| RECORDING_PACKS.is_in(edge.info.features));
-            known.awaits_report() && (reports || facts.down.contains(&known.edge))
+            known.awaits_report()
+                && (facts.edges.contains_key(&known.edge) || facts.down.contains(&known.edge))
         })
     }
 
@@ -105,7 +103,7 @@ impl Recording {
         let mut waiting = self.progress.published.iter();
         waiting.any(|known| {
             let edge = edges.get(&known.edge).filter(|_| known.awaits_report());
-            edge.is_some_and(|edge| !edge.is_lost && RECORDING_PACKS.is_in(edge.info.features))
+            edge.is_some_and(|edge| !edge.is_lost)
         })
     }
 
@@ -114,10 +112,7 @@ impl Recording {
         let it = &self.progress;
         let mut wanted = BTreeMap::<&NodeId, Vec<Publication>>::new();
         for known in it.published.iter().filter(|known| known.awaits_report()) {
-            let edge = edges.get(&known.edge);
-            if it.finished == 0
-                && edge.is_some_and(|edge| RECORDING_PACKS.is_in(edge.info.features))
-            {
+            if it.finished == 0 && edges.contains_key(&known.edge) {
                 wanted
                     .entry(&known.edge)
                     .or_default()

@@ -52,11 +52,6 @@ impl Resource for Recording {
     const LIMIT: Limit = Limit::shared(500_000, "recordings", "delete old ones, or set a database");
     type Id = String;
 
-    /// An earlier release must not drop what it does not know: it would then misread the objects.
-    fn version(&self) -> u32 {
-        1 + u32::from(self.progress.is_packed || self.progress.moving.is_some())
-    }
-
     fn tenant(&self, _: &String) -> Option<Tenant> {
         Some(self.tenant.clone())
     }
@@ -203,7 +198,7 @@ pub struct Progress {
     /// The retention of its room's policy, which has been deleted; 0: for ever.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_ms: Option<u64>,
-    /// Its objects have format 2.
+    /// It has format 2, as every new one. One of format 1 has packs only of what was uploaded since release 0.10.
     #[serde(skip_serializing_if = "is_default")]
     pub is_packed: bool,
     /// No edge is known to record it now.

@@ -144,7 +144,6 @@ impl Recordings {
         after: &str,
         author: &Author,
     ) -> Result<RecordingScan, Error> {
-        self.require_packs("a scan").await?;
         let (bucket, settings) = match store {
             None => (None, None),
             Some(name) => {

@@ -10,7 +10,6 @@ use longspan_api::{RecordingStore, RecordingStoreRequest, TestedRecordingStore};
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
     control::{Bucket, StoreQuery, StoreReply, answer::Reply, query, store_query::Request},
-    features::RECORDING_PACKS,
     ids::{NodeId, Tenant},
 };
 use longspan_store::{Author, Limit, Resource, Table, archive::Query};
@@ -67,11 +66,14 @@ pub(super) fn bucket_of(settings: &RecordingStore, secret_key: String) -> Bucket
     let RecordingStore {
         endpoint, bucket, ..
     } = settings;
+    let uri: Uri = endpoint.parse().unwrap_or_default();
     Bucket {
-        url: match settings.virtual_hosted {
+        url: match uri.scheme().zip(uri.authority()) {
             _ if settings.custom_domain => endpoint.clone(),
-            true => endpoint.replacen("://", &format!("://{bucket}."), 1),
-            false => format!("{endpoint}/{bucket}"),
+            Some((scheme, host)) if settings.virtual_hosted => {
+                format!("{scheme}://{bucket}.{host}")
+            }
+            _ => format!("{endpoint}/{bucket}"),
         },
         name: bucket.clone(),
         prefix: settings.prefix.clone(),
@@ -236,7 +238,6 @@ fn stored_in<'a>(
 /// An edge that can test or scan a bucket, in its country if possible.
 pub(super) fn surveyor(edges: &Edges, country: &str) -> Option<NodeId> {
     let able = edges.values().filter(|edge| edge.is_present());
-    let able = able.filter(|edge| RECORDING_PACKS.is_in(edge.info.features));
     let nearest = able.min_by_key(|edge| (edge.info.country != country, !edge.info.is_free));
     nearest.map(|edge| edge.info.id.clone())
 }
@@ -270,7 +271,7 @@ impl Recordings {
         else {
             return Ok((
                 None,
-                Some("the bucket was not tested: no edge of this release is connected"),
+                Some("the bucket was not tested: no edge is connected"),
             ));
         };
         let bucket = Some(store.bucket(secret_key.into()));
@@ -336,9 +337,6 @@ impl Recordings {
         author: &Author,
     ) -> Result<TestedRecordingStore, Error> {
         let settings = parse(request).map_err(Error::Invalid)?;
-        if settings.custom_domain {
-            self.require_packs("a custom domain").await?;
-        }
         let tenant = settings.tenant.as_deref().map(Tenant::new).transpose();
         let tenant = tenant.map_err(|why| Error::Invalid(why.to_string()))?;
         let store = Store {

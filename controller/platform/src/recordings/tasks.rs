@@ -30,7 +30,6 @@ impl Recording {
             room,
             directory,
             spools,
-            packs: self.progress.is_packed,
         }
     }
 

@@ -54,7 +54,6 @@ impl World {
                 conn: Some(1),
                 is_free: true,
                 is_ephemeral: false,
-                features: 0,
             },
             is_lost: false,
             jobs: Default::default(),
@@ -250,8 +249,7 @@ fn it_outlasts_a_short_break_and_a_failover_and_ends_where_the_room_became_empty
 
 #[test]
 fn a_class_that_ends_behind_a_closed_border_is_recorded_to_its_end() {
-    let (mut world, mut edge, expired_ms) = World::partitioned();
-    edge.info.features = u64::MAX;
+    let (mut world, edge, expired_ms) = World::partitioned();
     world.down.clear();
     world.edges.insert(edge.info.id.clone(), edge);
     world.run(5_000);
@@ -290,7 +288,14 @@ fn the_wait_for_a_publishers_edge_ends_in_time_with_its_removal_or_with_a_succes
     let (mut world, ..) = World::partitioned();
     world.publish_briefly(2, "e1");
     let empty_ms = world.now_ms + STEP_MS;
-    world.run(61_000);
+    world.run(STEP_MS);
+    let (id, job) = world.recording.witness_jobs(&world.edges).remove(0);
+    let report = world.edges.get_mut(&id).unwrap().report.as_mut().unwrap();
+    report.jobs = vec![JobStatus {
+        id: job.id,
+        ..JobStatus::default()
+    }];
+    world.run(61_000 - STEP_MS);
     assert_eq!(world.recording.progress.ended_ms, empty_ms);
 }
 
@@ -363,11 +368,6 @@ fn the_first_format_of_the_records_is_read() {
 #[test]
 fn the_second_format_of_a_recordings_record_is_read() {
     let fixture = include_str!("fixture-v2.json");
-    assert_eq!(
-        decode::<Recording>(fixture),
-        None,
-        "an earlier release would read it"
-    );
     let recording: Recording = serde_json::from_str(fixture).unwrap();
     let it = &recording.progress;
     assert!(it.is_packed && !recording.is_complete());
@@ -459,9 +459,6 @@ fn a_stored_deck_opens_expires_after_its_last_use_and_is_read_in_its_country() {
     let World {
         mut edges, room, ..
     } = World::new();
-    edges
-        .values_mut()
-        .for_each(|edge| edge.info.features = u64::MAX);
     let holders = |edges: &Edges, asking: &str| {
         Vec::from_iter(
             deck.holders(&room, edges, &asking.parse().unwrap())
@@ -484,7 +481,6 @@ fn a_tenant_with_a_thousand_exports_does_not_hold_up_another() {
         ..
     } = World::new();
     for edge in edges.values_mut().take(2) {
-        edge.info.features = u64::MAX;
         edge.report.as_mut().unwrap().transcode_slots = 4;
     }
     let requested = |(n, tenant): (u64, &str)| {

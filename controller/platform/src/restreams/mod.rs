@@ -81,11 +81,6 @@ impl Restreams {
             .check_for_edges(&destination.host)
             .await?;
         let audio = audio.filter(|audio| *audio != stream);
-        if audio.is_some() {
-            (self.cx.backbone)
-                .inspect(|state| query::check_slides(state, "the audio of another stream"))
-                .await??;
-        }
         let near = self.locate(&room, near).await?;
         let cipher = self.cx.cipher().await?;
         let _one_at_a_time = self.adding.lock().await;

@@ -3,7 +3,6 @@
 use longspan_api::{self as api, RestreamState, RoomEventType};
 use longspan_proto::{
     control::JobStatus,
-    features::RESTREAMING,
     ids::{NodeId, Region, Room, RoomName, Stream, Tenant},
 };
 use longspan_store::{Limit, Resource};
@@ -285,7 +284,6 @@ impl Restream {
 
     fn assign(&mut self, facts: &Facts, edges: &mut Edges) {
         let need = Need {
-            packs: false,
             room: facts.room,
             directory: None,
             spools: false,
@@ -362,9 +360,8 @@ impl Restream {
 
 /// Why an edge can take no further restream, if it cannot.
 fn obstacle<'a>(edge: &'a Edge, need: Need) -> Option<&'a str> {
-    edge.obstacle(need).or(match () {
-        () if !RESTREAMING.is_in(edge.info.features) => Some("it runs an older release"),
-        () if !edge.info.is_free => Some("it is cordoned, draining or not attached to a relay"),
-        () => edge.lacks_slot(need.room),
+    edge.obstacle(need).or(match edge.info.is_free {
+        true => edge.lacks_slot(need.room),
+        false => Some("it is cordoned, draining or not attached to a relay"),
     })
 }

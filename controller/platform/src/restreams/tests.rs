@@ -1,10 +1,7 @@
 //! A destination's steps.
 
 use longspan_api::RestreamState;
-use longspan_proto::{
-    control::{JobStatus, JobStatuses, RestreamStatus},
-    features,
-};
+use longspan_proto::control::{JobStatus, JobStatuses, RestreamStatus};
 
 use super::restream::*;
 use crate::jobs::placement::{Edge, Edges};
@@ -35,7 +32,6 @@ impl World {
                 conn: Some(1),
                 is_free: true,
                 is_ephemeral: false,
-                features: features::announced(),
             },
             is_lost: false,
             jobs: Default::default(),
@@ -129,19 +125,16 @@ fn it_prefers_the_region_then_its_country_then_the_publishers_edge() {
 }
 
 #[test]
-fn it_stays_within_the_residency_and_off_older_edges() {
+fn it_stays_within_the_residency_and_off_cordoned_edges() {
     let mut world = World::new();
     world.step();
     world.report("", false);
     world.room.countries = ["AT".to_owned()].into();
-    let older = &mut world.edge("at-1").info.features;
-    while features::RESTREAMING.is_in(*older) {
-        *older >>= 1;
-    }
+    world.edge("at-1").info.is_free = false;
     assert_eq!(world.step(), "none");
     let error = world.restream.progress.error.clone().unwrap();
-    assert!(error.contains("at-1: it runs an older release"), "{error}");
-    world.edge("at-1").info.features = features::announced();
+    assert!(error.contains("at-1: it is cordoned"), "{error}");
+    world.edge("at-1").info.is_free = true;
     assert_eq!(world.step(), "at-1");
 }
 

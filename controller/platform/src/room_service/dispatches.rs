@@ -19,7 +19,6 @@ impl Services {
         request: CreateAgentDispatchRequest,
         author: &Author,
     ) -> Result<AgentDispatch, Error> {
-        self.require_apps().await?;
         if self
             .rooms
             .control(room)

@@ -68,12 +68,7 @@ impl Services {
             agents,
             ..
         } = body(request)?;
-        let has_timeouts = match agents.is_empty() {
-            true => {
-                (empty_timeout, departure_timeout) != (0, 0) && self.require_apps().await.is_ok()
-            }
-            false => self.require_apps().await.map(|()| true)?,
-        };
+        let has_timeouts = !agents.is_empty() || (empty_timeout, departure_timeout) != (0, 0);
         let change = |control: &mut Control, _| {
             control.metadata = request.metadata.clone().or(control.metadata.take());
             control.max_participants = request.max_participants.or(control.max_participants);
@@ -114,7 +109,6 @@ impl Services {
         {
             return Ok(());
         }
-        self.require_apps().await?;
         self.tenants.get(&room.tenant).await?;
         let author = Author {
             owner: format!("user:{}", request.identity.escape_debug()),

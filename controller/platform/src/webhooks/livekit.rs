@@ -11,7 +11,6 @@ use longspan_clock::unix_seconds;
 use longspan_core::state::query;
 use longspan_proto::{
     control::RoomControl,
-    features::LIVEKIT,
     ids::{RoomName, Tenant},
     livekit::{room_sid, sid},
     room_title::title_of,
@@ -32,14 +31,6 @@ fn no_secret(tenant: &Tenant, key: &str) -> String {
 impl Webhooks {
     /// Whether such a webhook can be created.
     pub(super) async fn check_livekit(&self, tenant: &Tenant, key: &str) -> Result<(), Error> {
-        let older = self
-            .cx
-            .backbone
-            .inspect(|state| query::controller_without(state, LIVEKIT));
-        if let Some(older) = older.await? {
-            let why = format!("{older} does not support LiveKit's webhooks; upgrade or remove it");
-            return Err(Error::Refused(why));
-        }
         let secret = self.secret(tenant, key).await?;
         secret
             .map(drop)

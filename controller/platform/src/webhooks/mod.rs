@@ -58,14 +58,6 @@ impl Resource for Endpoints {
     const VERSION: u32 = 3;
     type Id = Tenant;
 
-    fn version(&self) -> u32 {
-        let version = |webhook: &Webhook| match webhook.livekit_key {
-            Some(_) => 3,
-            None => 1 + u32::from(webhook.url.is_sealed()),
-        };
-        self.webhooks.iter().map(version).max().unwrap_or(1)
-    }
-
     fn tenant(&self, tenant: &Tenant) -> Option<Tenant> {
         Some(tenant.clone())
     }
@@ -205,10 +197,10 @@ impl Webhooks {
         }
         let url = self.cx.settings.outbound.check(url).await?.to_string();
         let secret = format!("{SECRET_PREFIX}{}", STANDARD.encode(random::<32>()?));
-        let (cipher, is_sealed) = (self.cx.cipher().await?, self.seals_urls().await?);
+        let cipher = self.cx.cipher().await?;
         let webhook = Webhook {
             id: format!("wh-{}", hex(&random::<8>()?)),
-            url: StoredUrl::new(url, &cipher, is_sealed)?,
+            url: StoredUrl::Sealed(cipher.seal(&url)?),
             secret: cipher.seal(&secret)?,
             created_ms: unix_ms(),
             is_disabled: false,

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use futures_util::future::BoxFuture;
+
 use super::{
     Archive, Erasure, Mark, Query, Setting,
     postgres::{Purpose, set_backbone},
@@ -47,28 +49,32 @@ impl Mover {
         }
     }
 
-    /// Erases, and moves history unless it `must_wait`. Fails if the database is down. Returns whether more is due.
-    pub async fn round(&mut self, now_ms: u64, must_wait: bool) -> Result<bool, Error> {
-        let mut erasures = self.erase_stored(now_ms).await?;
-        let setting = self.archive.setting().read().await?.get(&()).cloned();
-        if let Some(setting) = &setting {
-            self.continue_numbers(setting).await?;
-            self.check_mark().await?;
-            if self.passes.is_empty() {
-                erasures = self.erase_stored(now_ms).await?;
-            }
-        }
-        let mut has_more = self.erase_archived(erasures).await?;
-        match setting {
-            Some(setting) if setting.is_returning => has_more |= self.move_back(&setting).await?,
-            Some(_) if !must_wait => {
-                for shelf in self.archive.shelves() {
-                    has_more |= shelf.move_out(now_ms).await?;
+    /// Erases, and moves history. Fails if the database is down. Returns whether more is due.
+    pub fn round(&mut self, now_ms: u64) -> BoxFuture<'_, Result<bool, Error>> {
+        Box::pin(async move {
+            let mut erasures = self.erase_stored(now_ms).await?;
+            let setting = self.archive.setting().read().await?.get(&()).cloned();
+            if let Some(setting) = &setting {
+                self.continue_numbers(setting).await?;
+                self.check_mark().await?;
+                if self.passes.is_empty() {
+                    erasures = self.erase_stored(now_ms).await?;
                 }
             }
-            _ => {}
-        }
-        Ok(has_more)
+            let mut has_more = self.erase_archived(erasures).await?;
+            match setting {
+                Some(setting) if setting.is_returning => {
+                    has_more |= self.move_back(&setting).await?
+                }
+                Some(_) => {
+                    for shelf in self.archive.shelves() {
+                        has_more |= shelf.move_out(now_ms).await?;
+                    }
+                }
+                None => {}
+            }
+            Ok(has_more)
+        })
     }
 
     /// A store that was restored or lost would repeat the numbers of archived audit records. This also tests the database.

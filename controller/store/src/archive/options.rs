@@ -101,16 +101,6 @@ impl Options {
             address: format!("postgres://{user}@{labels}/{dbname}"),
         })
     }
-
-    /// Whether controllers before 0.9.0, which leave the URL to the driver, find the same servers in it.
-    pub fn suit_older_controllers(&self, url: &str) -> bool {
-        let url = (url.replace("sslmode=verify-full", "sslmode=require"))
-            .replace("sslmode=verify-ca", "sslmode=require");
-        let hosts = self.servers.iter().flat_map(|(_, own)| own.get_hosts());
-        let is_same =
-            |old: Config| hosts.eq(old.get_hosts()) && old.get_ports().len() <= self.servers.len();
-        url.starts_with("postgres") && url.parse().is_ok_and(is_same)
-    }
 }
 
 struct Host {
@@ -348,21 +338,6 @@ mod tests {
                 config.get_keepalives_idle(),
             ];
             assert_eq!(times.map(|time| time.as_secs()), seconds);
-        }
-    }
-
-    #[test]
-    fn urls_that_older_controllers_misread_are_recognized() {
-        for (url, suits) in [
-            ("postgres://ann@a,b:1/x?sslmode=verify-full", true),
-            ("postgres://ann@/x?host=/run", true),
-            ("postgres://ann@a/x?host=b", false),
-            ("postgres://ann@a/x?port=1", false),
-            ("postgres://ann@a/x?pgbouncer=true", false),
-            ("host=a user=ann", false),
-        ] {
-            let options = Options::new(url, None).unwrap();
-            assert_eq!(options.suit_older_controllers(url), suits, "{url}");
         }
     }
 }

@@ -2,10 +2,7 @@
 
 use std::{
     error::Error as _,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -54,7 +51,6 @@ pub struct Database {
     preferred: AtomicUsize,
     address: String,
     backbone: String,
-    needs_upgrade: Arc<AtomicBool>,
 }
 
 /// One host of the URL. The driver would try them in turn, but wait for ever for one that accepts and does not answer.
@@ -71,8 +67,7 @@ impl Database {
     /// the system's CAs. The error never contains the password.
     pub fn new(url: &str, backbone: &str, ca: Option<&str>) -> Result<Database, String> {
         let options = Options::new(url, ca)?;
-        let needs_upgrade = Arc::new(AtomicBool::new(!options.suit_older_controllers(url)));
-        let tls = options.tls.map(|tls| tls.config(needs_upgrade.clone()));
+        let tls = options.tls.map(|tls| tls.config());
         let tls = tls.transpose()?.map(MakeRustlsConnect::new);
         let mut servers = Vec::new();
         for (name, config) in options.servers {
@@ -98,7 +93,6 @@ impl Database {
             servers,
             preferred: AtomicUsize::new(0),
             address: options.address,
-            needs_upgrade,
             backbone: backbone.to_owned(),
         })
     }
@@ -106,11 +100,6 @@ impl Database {
     /// Its URL without the password and the options.
     pub fn address(&self) -> &str {
         &self.address
-    }
-
-    /// Whether controllers before 0.9.0 would refuse its URL, or a certificate that it has shown.
-    pub fn needs_upgrade(&self) -> bool {
-        self.needs_upgrade.load(Relaxed)
     }
 
     /// The roles that can read the history, other than ours, its owner and superusers; only `PUBLIC` if all can.

@@ -1,12 +1,6 @@
 //! TLS to PostgreSQL.
 
-use std::{
-    ops::RangeInclusive,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+use std::{ops::RangeInclusive, sync::Arc};
 
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
@@ -53,8 +47,8 @@ pub(super) struct Tls {
 }
 
 impl Tls {
-    /// Blocks while it reads the system's CAs. `was_lenient` is set when a certificate passes that rustls would refuse.
-    pub fn config(&self, was_lenient: Arc<AtomicBool>) -> Result<ClientConfig, String> {
+    /// Blocks while it reads the system's CAs.
+    pub fn config(&self) -> Result<ClientConfig, String> {
         let provider = Arc::new(default_provider());
         let (own, roots) = self
             .cas()
@@ -64,7 +58,6 @@ impl Tls {
             algorithms: provider.signature_verification_algorithms,
             roots,
             own,
-            was_lenient,
         };
         let versions = [(2, &TLS12), (3, &TLS13)].into_iter();
         let versions = versions
@@ -137,7 +130,6 @@ struct Verifier {
     roots: RootCertStore,
     /// The operator's CAs. Only they may issue a legacy certificate.
     own: Vec<CertificateDer<'static>>,
-    was_lenient: Arc<AtomicBool>,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -163,8 +155,7 @@ impl ServerCertVerifier for Verifier {
             || legacy_certificate::check_chain(certificate, intermediates, &self.own, now);
         let has_name = || legacy_certificate::has_name(certificate, name);
         let is_named = match (issued, self.verification) {
-            (Ok(true), _) => return Ok(ServerCertVerified::assertion()),
-            (_, Verification::None) | (Ok(false), Verification::Issuer) => true,
+            (Ok(true), _) | (_, Verification::None) | (Ok(false), Verification::Issuer) => true,
             // rustls has applied no name constraint to the common name.
             (Ok(false), Verification::Full) => has_name()? && check_chain().is_ok(),
             (Err(why), _) if !legacy_certificate::is_legacy(certificate)? => return Err(why),
@@ -176,7 +167,6 @@ impl ServerCertVerifier for Verifier {
         if !is_named {
             return Err(CertificateError::NotValidForName.into());
         }
-        self.was_lenient.store(true, Relaxed);
         Ok(ServerCertVerified::assertion())
     }
 

@@ -80,8 +80,10 @@ enum Request {
 impl Embedded {
     /// Opens or creates the file at `path`. The error names it. A full disk is no error: calls are refused until
     /// there is space.
-    pub async fn open(path: &Path) -> Result<Embedded, String> {
-        Embedded::open_on(path, WRITE_TIMEOUT, Arc::new(file::on_disk)).await
+    pub fn open(path: &Path) -> BoxFuture<'_, Result<Embedded, String>> {
+        Box::pin(
+            async move { Embedded::open_on(path, WRITE_TIMEOUT, Arc::new(file::on_disk)).await },
+        )
     }
 
     async fn open_on(path: &Path, timeout: Duration, backend: Backend) -> Result<Embedded, String> {

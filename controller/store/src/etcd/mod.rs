@@ -53,19 +53,23 @@ pub struct Etcd {
 
 impl Etcd {
     /// Connects lazily, so it succeeds while etcd is down. `timeout` applies to each call.
-    pub async fn open(config: EtcdConfig, timeout: Duration) -> Result<Etcd, String> {
-        let (keys, compact) = (Keys::new(&config.prefix), config.compact);
-        Ok(Etcd {
-            calls: Calls::open(config, timeout).await?,
-            keys,
-            history: Arc::new(History::new(compact)),
+    pub fn open(config: EtcdConfig, timeout: Duration) -> BoxFuture<'static, Result<Etcd, String>> {
+        Box::pin(async move {
+            let (keys, compact) = (Keys::new(&config.prefix), config.compact);
+            Ok(Etcd {
+                calls: Calls::open(config, timeout).await?,
+                keys,
+                history: Arc::new(History::new(compact)),
+            })
         })
     }
 
     /// Asks each member once, and says which do not answer as they should.
-    pub async fn try_out(&self) -> Vec<Fault> {
-        let key = self.keys.full(history::OURS).into_bytes();
-        self.calls.try_out(&key).await
+    pub fn try_out(&self) -> BoxFuture<'_, Vec<Fault>> {
+        Box::pin(async move {
+            let key = self.keys.full(history::OURS).into_bytes();
+            self.calls.try_out(&key).await
+        })
     }
 
     async fn read_pages(&self, prefix: &str, at: Option<Revision>) -> Result<Snapshot, Error> {

@@ -131,127 +131,130 @@ struct Work<'a, 'b> {
 }
 
 /// Composes a recording. `progress` gets percentages.
-pub async fn run(
-    read: &Read<'_>,
-    options: &Options,
-    progress: &(dyn Fn(u32) + Sync),
-) -> Result<Composed, Error> {
-    fs::create_dir_all(&options.folder)?;
-    let folder = tempfile::Builder::new()
-        .prefix(".longspan-export-")
-        .tempdir_in(&options.folder)?;
-    let mut work = Work {
-        read,
-        options,
-        folder: folder.path(),
-        canvas: Area::canvas(options.height),
-        fonts: Arc::default(),
-        problems: Problems::default(),
-    };
-    let manifest = serde_json::from_slice::<Manifest>(&work.get(MANIFEST.into()).await?).ok();
-    let manifest = manifest.filter(|manifest| manifest.version == VERSION);
-    let manifest = manifest.ok_or_else(|| {
-        Error::Failed("the recording has a newer format; upgrade longspan".into())
-    })?;
-    let (streams, mut clips) = (streams(&manifest, options.stream.as_deref())?, Vec::new());
-    for (index, stream) in streams.iter().enumerate() {
-        let playlist = work.get(stream.playlist.clone()).await?;
-        clips.extend(clips::clips(
-            index,
-            stream,
-            &String::from_utf8_lossy(&playlist),
-        ));
-    }
-    let pages = stream::iter(0..manifest.messages.pages).map(|number| work.get(page_path(number)));
-    let read_page = async |lesson, page| {
-        read_page(lesson, page)
-            .await
-            .map_err(|why| Error::Failed(why.to_string()))
-    };
-    let lesson = pages
-        .buffered(READS)
-        .try_fold(Lesson::with_strokes(), read_page)
-        .await?;
-    let names = lesson.names.values().map(String::as_str);
-    let characters = lesson
-        .ink
-        .texts()
-        .chain(names)
-        .flat_map(str::chars)
-        .collect();
-    work.fonts = blocking(|| Ok(fonts::load(characters))).await?.into();
-    work.problems.lacks_strokes = lesson.ink.is_full();
-    let timeline = Timeline {
-        streams: &streams,
-        clips: &clips,
-        lesson: &lesson,
-        zero: manifest.zero_ms() * 1_000,
-        canvas: work.canvas,
-        only: options.stream.as_deref(),
-    };
-    let cuts = timeline.cuts();
-    let frames = match cuts[..] {
-        [] | [_] => return Err(Error::Refused("the recording has no video or audio".into())),
-        [.., end] if cuts.len() <= MAX_SCENES => end,
-        _ => {
-            return Err(Error::Refused(format!(
-                "its streams and its board change more than {MAX_SCENES} times"
-            )));
+pub fn run<'a>(
+    read: &'a Read<'a>,
+    options: &'a Options,
+    progress: &'a (dyn Fn(u32) + Sync),
+) -> BoxFuture<'a, Result<Composed, Error>> {
+    Box::pin(async move {
+        fs::create_dir_all(&options.folder)?;
+        let folder = tempfile::Builder::new()
+            .prefix(".longspan-export-")
+            .tempdir_in(&options.folder)?;
+        let mut work = Work {
+            read,
+            options,
+            folder: folder.path(),
+            canvas: Area::canvas(options.height),
+            fonts: Arc::default(),
+            problems: Problems::default(),
+        };
+        let manifest = serde_json::from_slice::<Manifest>(&work.get(MANIFEST.into()).await?).ok();
+        let manifest = manifest.filter(|manifest| manifest.version == VERSION);
+        let manifest = manifest.ok_or_else(|| {
+            Error::Failed("the recording has a newer format; upgrade longspan".into())
+        })?;
+        let (streams, mut clips) = (streams(&manifest, options.stream.as_deref())?, Vec::new());
+        for (index, stream) in streams.iter().enumerate() {
+            let playlist = work.get(stream.playlist.clone()).await?;
+            clips.extend(clips::clips(
+                index,
+                stream,
+                &String::from_utf8_lossy(&playlist),
+            ));
         }
-    };
-    let (mut list, mut bytes) = (String::from("ffconcat version 1.0\n"), 0);
-    for (number, cut) in cuts.windows(2).enumerate() {
-        // Joining needs as much again.
-        work.check_space(bytes + SCENE_BYTES)?;
-        let file = arguments::scene_file(number);
-        bytes += work
-            .encode(&timeline.scene(cut[0]..cut[1]), &lesson, &file)
+        let pages =
+            stream::iter(0..manifest.messages.pages).map(|number| work.get(page_path(number)));
+        let read_page = async |lesson, page| {
+            read_page(lesson, page)
+                .await
+                .map_err(|why| Error::Failed(why.to_string()))
+        };
+        let lesson = pages
+            .buffered(READS)
+            .try_fold(Lesson::with_strokes(), read_page)
             .await?;
-        let _ = writeln!(
-            list,
-            "file {file}\nduration {}us",
-            (cut[1] - cut[0]) * FRAME
-        );
-        progress((cut[1] * SCENES_PERCENT / frames) as u32);
-    }
-    let (duration_ms, mut languages) = (frames * FRAME / 1_000, Vec::new());
-    work.write(SCENES, list.into()).await?;
-    for (language, captions) in &lesson.captions {
-        let mut cues = spoken_cues(captions, manifest.zero_ms());
-        cues.retain(|cue| cue.start_ms < duration_ms);
-        for cue in &mut cues {
-            cue.end_ms = cue.end_ms.min(duration_ms);
-            // ffmpeg passes subtitles on as ASS, in which these begin commands.
-            cue.text = cue
-                .text
-                .replace('{', "｛")
-                .replace('}', "｝")
-                .replace('\\', "＼");
+        let names = lesson.names.values().map(String::as_str);
+        let characters = lesson
+            .ink
+            .texts()
+            .chain(names)
+            .flat_map(str::chars)
+            .collect();
+        work.fonts = blocking(|| Ok(fonts::load(characters))).await?.into();
+        work.problems.lacks_strokes = lesson.ink.is_full();
+        let timeline = Timeline {
+            streams: &streams,
+            clips: &clips,
+            lesson: &lesson,
+            zero: manifest.zero_ms() * 1_000,
+            canvas: work.canvas,
+            only: options.stream.as_deref(),
+        };
+        let cuts = timeline.cuts();
+        let frames = match cuts[..] {
+            [] | [_] => return Err(Error::Refused("the recording has no video or audio".into())),
+            [.., end] if cuts.len() <= MAX_SCENES => end,
+            _ => {
+                return Err(Error::Refused(format!(
+                    "its streams and its board change more than {MAX_SCENES} times"
+                )));
+            }
+        };
+        let (mut list, mut bytes) = (String::from("ffconcat version 1.0\n"), 0);
+        for (number, cut) in cuts.windows(2).enumerate() {
+            // Joining needs as much again.
+            work.check_space(bytes + SCENE_BYTES)?;
+            let file = arguments::scene_file(number);
+            bytes += work
+                .encode(&timeline.scene(cut[0]..cut[1]), &lesson, &file)
+                .await?;
+            let _ = writeln!(
+                list,
+                "file {file}\nduration {}us",
+                (cut[1] - cut[0]) * FRAME
+            );
+            progress((cut[1] * SCENES_PERCENT / frames) as u32);
         }
-        if !cues.is_empty() {
-            work.write(
-                &arguments::captions_file(languages.len()),
-                webvtt("", &cues).into(),
+        let (duration_ms, mut languages) = (frames * FRAME / 1_000, Vec::new());
+        work.write(SCENES, list.into()).await?;
+        for (language, captions) in &lesson.captions {
+            let mut cues = spoken_cues(captions, manifest.zero_ms());
+            cues.retain(|cue| cue.start_ms < duration_ms);
+            for cue in &mut cues {
+                cue.end_ms = cue.end_ms.min(duration_ms);
+                // ffmpeg passes subtitles on as ASS, in which these begin commands.
+                cue.text = cue
+                    .text
+                    .replace('{', "｛")
+                    .replace('}', "｝")
+                    .replace('\\', "＼");
+            }
+            if !cues.is_empty() {
+                work.write(
+                    &arguments::captions_file(languages.len()),
+                    webvtt("", &cues).into(),
+                )
+                .await?;
+                languages.push(language.as_str());
+            }
+        }
+        let patience = STEP_TIMEOUT * (duration_ms / 3_600_000 + 1) as u32;
+        let bytes = work
+            .ffmpeg(
+                &arguments::join(languages.into_iter()),
+                OUTPUT,
+                2 * bytes + SCENE_BYTES,
+                patience,
             )
             .await?;
-            languages.push(language.as_str());
-        }
-    }
-    let patience = STEP_TIMEOUT * (duration_ms / 3_600_000 + 1) as u32;
-    let bytes = work
-        .ffmpeg(
-            &arguments::join(languages.into_iter()),
-            OUTPUT,
-            2 * bytes + SCENE_BYTES,
-            patience,
-        )
-        .await?;
-    Ok(Composed {
-        problems: work.problems.sentences(),
-        folder,
-        duration_ms,
-        bytes,
-        missing_ms: manifest.missing_ms(),
+        Ok(Composed {
+            problems: work.problems.sentences(),
+            folder,
+            duration_ms,
+            bytes,
+            missing_ms: manifest.missing_ms(),
+        })
     })
 }
 

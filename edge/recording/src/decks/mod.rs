@@ -18,6 +18,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{
     FutureExt, StreamExt, TryStreamExt,
+    future::BoxFuture,
     stream::{self, BoxStream},
 };
 use longspan_proto::{
@@ -264,47 +265,49 @@ impl Decks {
     }
 
     /// Stores a deck for the user `actor`, whole or not at all.
-    pub async fn add(
-        self: &Arc<Self>,
-        room: &RoomName,
-        actor: &str,
-        title: &str,
+    pub fn add<'a>(
+        self: &'a Arc<Self>,
+        room: &'a RoomName,
+        actor: &'a str,
+        title: &'a str,
         images: BoxStream<'static, Result<Bytes, DeckError>>,
-    ) -> Result<Deck, DeckError> {
-        let _slot = self
-            .uploads
-            .take(&room.tenant)
-            .ok_or(DeckError::Busy(MAX_UPLOADS))?;
-        let title = title.trim().replace(char::is_control, " ");
-        if title.chars().count() > MAX_TITLE {
-            return Err(DeckError::Invalid(format!(
-                "the title has more than {MAX_TITLE} characters"
-            )));
-        }
-        let mut deck = Deck {
-            title,
-            ..named(&deck::id(rand::random()))
-        };
-        let begun = self.ask(room, actor, Action::Begin, deck.clone()).await?;
-        let storage = self
-            .stores
-            .open(&begun.place.ok_or(DeckError::Elsewhere(begun.url))?)?;
-        let mut upload = Upload {
-            decks: self.clone(),
-            room: room.clone(),
-            id: deck.id.clone(),
-            storage,
-            pages: AtomicU32::new(0),
-            is_finished: false,
-        };
-        let too_slow = |_| DeckError::Invalid("the upload has taken more than an hour".into());
-        deck.bytes = timeout(UPLOAD_TIMEOUT, upload.write(images, begun.max_bytes))
-            .await
-            .map_err(too_slow)??;
-        deck.pages = upload.pages.load(Relaxed);
-        let mut finished = self.ask(room, actor, Action::Finish, deck).await?;
-        upload.is_finished = true;
-        finished.decks.pop().ok_or(DeckError::Unknown)
+    ) -> BoxFuture<'a, Result<Deck, DeckError>> {
+        Box::pin(async move {
+            let _slot = self
+                .uploads
+                .take(&room.tenant)
+                .ok_or(DeckError::Busy(MAX_UPLOADS))?;
+            let title = title.trim().replace(char::is_control, " ");
+            if title.chars().count() > MAX_TITLE {
+                return Err(DeckError::Invalid(format!(
+                    "the title has more than {MAX_TITLE} characters"
+                )));
+            }
+            let mut deck = Deck {
+                title,
+                ..named(&deck::id(rand::random()))
+            };
+            let begun = self.ask(room, actor, Action::Begin, deck.clone()).await?;
+            let storage = self
+                .stores
+                .open(&begun.place.ok_or(DeckError::Elsewhere(begun.url))?)?;
+            let mut upload = Upload {
+                decks: self.clone(),
+                room: room.clone(),
+                id: deck.id.clone(),
+                storage,
+                pages: AtomicU32::new(0),
+                is_finished: false,
+            };
+            let too_slow = |_| DeckError::Invalid("the upload has taken more than an hour".into());
+            deck.bytes = timeout(UPLOAD_TIMEOUT, upload.write(images, begun.max_bytes))
+                .await
+                .map_err(too_slow)??;
+            deck.pages = upload.pages.load(Relaxed);
+            let mut finished = self.ask(room, actor, Action::Finish, deck).await?;
+            upload.is_finished = true;
+            finished.decks.pop().ok_or(DeckError::Unknown)
+        })
     }
 }
 

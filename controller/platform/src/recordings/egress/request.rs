@@ -1,5 +1,6 @@
 //! What `StartRoomCompositeEgress` asks for. Pure.
 
+use http::Uri;
 use livekit_protocol::{
     EncodedFileType, RoomCompositeEgressRequest, S3Upload, encoded_file_output::Output as Upload,
     room_composite_egress_request::Output,
@@ -84,7 +85,7 @@ fn destination(s3: S3Upload) -> Result<Destination, String> {
     };
     let endpoint = match s3.endpoint.trim() {
         "" => format!("https://s3.{region}.amazonaws.com"),
-        url if url.contains("://") => url.to_owned(),
+        url if url.parse::<Uri>().is_ok_and(|url| url.scheme().is_some()) => url.to_owned(),
         host => format!("https://{host}"),
     };
     // As in AWS's SDKs, the bucket is in the path if it cannot be in the host.

@@ -1,8 +1,6 @@
 //! A deck on its way from the store `main` to `new`.
 
 use longspan_api::RecordingStore;
-use longspan_proto::features::DECK_MOVES;
-use longspan_store::Resource;
 
 use super::*;
 
@@ -26,7 +24,6 @@ fn finish(deck: &mut Deck, error: &str) -> Vec<String> {
         },
         mut jobs,
     ) = (World::new(), Vec::new());
-    edges.last_entry().unwrap().get_mut().info.features = u64::MAX;
     for second in 0..20 {
         deck.advance_move(&room, &edges, NOW_MS + second * 1_000);
         let Some((edge, job)) = deck.move_job([None, None]) else {
@@ -37,7 +34,6 @@ fn finish(deck: &mut Deck, error: &str) -> Vec<String> {
         let store = deck.moving.clone().unwrap().store.unwrap();
         jobs.push(format!("{second} s: {verb} {store}"));
         let edge = edges.get_mut(&edge).unwrap();
-        assert!(DECK_MOVES.is_in(edge.info.features));
         edge.report.as_mut().unwrap().jobs = vec![JobStatus {
             id: job.id,
             is_done: true,
@@ -45,14 +41,14 @@ fn finish(deck: &mut Deck, error: &str) -> Vec<String> {
             ..JobStatus::default()
         }];
     }
-    assert_eq!((&deck.moving, deck.version()), (&None, 1));
+    assert_eq!(deck.moving, None);
     jobs
 }
 
 #[test]
 fn the_old_pages_are_deleted_once_edges_know_the_new_ones() {
     let mut deck = moving();
-    assert!(deck.uses(Some("main")) && deck.uses(Some("new")) && deck.version() == 2);
+    assert!(deck.uses(Some("main")) && deck.uses(Some("new")));
     assert_eq!(
         finish(&mut deck, ""),
         ["0 s: copy to new", "11 s: delete main"]

@@ -29,7 +29,6 @@ impl World {
                 conn: Some(1),
                 is_free: true,
                 is_ephemeral: false,
-                features: 0,
             };
             let report = Some(JobStatuses {
                 transcode_slots: 2,

@@ -64,10 +64,11 @@ async fn certificates_are_accepted_and_refused_as_by_psql() {
     connect(&format!("{url}&sslmode=no-verify"), None)
         .await
         .unwrap();
-    for (name, needs_upgrade) in [("modern", false), ("of-root", true)] {
+    for name in ["modern", "of-root"] {
         serve(name).await;
-        let database = connect(&postgres.url().replace("127.0.0.1", "localhost"), Some(&ca)).await;
-        assert_eq!(database.unwrap().needs_upgrade(), needs_upgrade);
+        connect(&postgres.url().replace("127.0.0.1", "localhost"), Some(&ca))
+            .await
+            .unwrap();
     }
 
     postgres.query("CREATE DATABASE mutual");

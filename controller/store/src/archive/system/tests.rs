@@ -183,7 +183,7 @@ impl World {
     }
 
     async fn settle(&mut self) {
-        while self.mover.round(LATER_MS, false).await.unwrap() {}
+        while self.mover.round(LATER_MS).await.unwrap() {}
     }
 
     /// All pages, the oldest first.
@@ -352,7 +352,7 @@ async fn changes_and_erasures_wait_for_the_database_and_are_hidden_at_once() {
         .save(&[Lesson::new("a", "x", 1_400), Lesson::new("a", "x", 3_000)])
         .await;
     assert!(matches!(
-        world.mover.round(LATER_MS, false).await,
+        world.mover.round(LATER_MS).await,
         Err(Error::Database(_))
     ));
     let partial = world.lessons.list(Query::default(), 1, |_| true).await;
@@ -405,8 +405,7 @@ async fn only_the_leader_writes_and_only_to_its_own_history() {
     old.set(&postgres, false).await;
     old.save(&[Lesson::new("a", "x", 1)]).await;
     let mut new = World::on(old.store.clone()).await;
-    assert_eq!(old.mover.round(LATER_MS, false).await, Err(Error::Deposed));
-    assert_eq!(new.mover.round(LATER_MS, true).await, Ok(false));
+    assert_eq!(old.mover.round(LATER_MS).await, Err(Error::Deposed));
     assert_eq!(rows(&postgres, "true"), 0);
     for (damage, why) in [
         (
@@ -420,7 +419,7 @@ async fn only_the_leader_writes_and_only_to_its_own_history() {
         ("DROP TABLE longspan_meta", "this backbone's history"),
     ] {
         postgres.query(damage);
-        let failure = new.mover.round(LATER_MS, false).await.unwrap_err();
+        let failure = new.mover.round(LATER_MS).await.unwrap_err();
         assert!(failure.to_string().contains(why), "{failure}");
         assert_eq!(new.stored(), 1);
     }

@@ -1,4 +1,4 @@
-//! Format 2: appends [packs](crate::pack) and their summaries to the recorder's [chain](crate::chain).
+//! Moves a spool's entries to the store: appends [packs](crate::pack) and their summaries to the recorder's [chain](crate::chain).
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use metrics::counter;
 
-use super::spool_error;
 use crate::{
     chain::Chain,
     index::Entry,
@@ -32,7 +31,7 @@ const SUMMARY_BYTES: usize = 4 << 20;
 type Listed = Vec<(Entry, Option<Bytes>)>;
 
 /// See the [module](self).
-pub struct Packs {
+pub struct Uploader {
     spool: Arc<Spool>,
     chain: Chain,
     /// The chain has been followed to its end: an earlier run may have begun it.
@@ -46,9 +45,9 @@ pub struct Packs {
     listed: Listed,
 }
 
-impl Packs {
-    pub fn new(spool: Arc<Spool>, edge: &str) -> Packs {
-        Packs {
+impl Uploader {
+    pub fn new(spool: Arc<Spool>, edge: &str) -> Uploader {
+        Uploader {
             spool,
             chain: Chain::new(edge),
             has_resumed: false,
@@ -58,7 +57,7 @@ impl Packs {
         }
     }
 
-    /// See [`Uploader::upload`](super::Uploader::upload).
+    /// Uploads what is due. `is_last`: nothing more comes, so all is due. Returns whether more is due. Cancel-safe.
     pub async fn upload(&mut self, storage: &Storage, is_last: bool) -> Result<bool, StoreError> {
         if !self.has_resumed {
             let listed = &mut self.listed;
@@ -152,4 +151,8 @@ async fn upload_pack(
     storage.put(object, pack).await?;
     counter!("longspan_recording_uploaded_bytes_total").increment(bytes);
     Ok(listed)
+}
+
+fn spool_error(why: std::io::Error) -> StoreError {
+    StoreError::Failed(format!("cannot read the spool: {why}"))
 }
