@@ -111,3 +111,15 @@ impl std::fmt::Debug for EnrolmentConfig {
         f.write_str("EnrolmentConfig { .. }")
     }
 }
+
+/// The host of a controller's URL, without the brackets of an IPv6 address.
+pub(crate) fn host(url: &str) -> Option<String> {
+    let uri: http::Uri = url.parse().ok()?;
+    Some(uri.host()?.trim_matches(['[', ']']).to_owned())
+}
+
+/// Without `controller.grpc_url` a controller may only know that it listens on all addresses.
+pub(crate) fn has_address(url: &str) -> bool {
+    let ip = host(url).and_then(|host| host.parse::<std::net::IpAddr>().ok());
+    !ip.is_some_and(|ip| ip.is_unspecified())
+}

@@ -1,12 +1,8 @@
 //! Start-up and shutdown order of a controller.
 
-use std::{
-    io::ErrorKind,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io::ErrorKind, net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use longspan_task::essential;
 use longspan_tls::{Acceptor, Certificate, Listener, authority::Authority};
 use rustls::{ClientConfig, ServerConfig};
@@ -14,7 +10,7 @@ use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::{Config, MIN_ADMIN_TOKEN, StoreConfig, Tls},
+    config::{Config, MIN_ADMIN_TOKEN, StoreConfig, Tls, has_address, host},
     driver::{self, Candidate, Driver, Handle, Leadership, show_certificate},
     grpc,
     http::{self, App, Forwarder},
@@ -105,8 +101,9 @@ impl Ready {
 
 impl Controller {
     /// Listens on the ports and opens the store.
-    pub async fn bind(config: Config) -> Result<Controller, BindError> {
-        Controller::bind_with(config, None).await
+    #[inline(never)]
+    pub fn bind(config: Config) -> BoxFuture<'static, Result<Controller, BindError>> {
+        Box::pin(Controller::bind_with(config, None))
     }
 
     /// `store` replaces the configured one.
@@ -159,10 +156,7 @@ impl Controller {
             },
         };
         let (http_url, grpc_url) = (candidate.http.clone(), candidate.url.clone());
-        let is_everywhere = host(&candidate.url)
-            .parse::<IpAddr>()
-            .is_ok_and(|ip| ip.is_unspecified());
-        let announced = Some(candidate.url.clone()).filter(|_| !is_everywhere);
+        let announced = Some(candidate.url.clone()).filter(|url| has_address(url));
         let enrolment = enrolment(&config, &candidate.url).map_err(BindError::Tls)?;
         if let (Some(enrolment), Some(secure)) = (&enrolment, &secure) {
             enrolment::renew_own(enrolment, &secure.own).map_err(BindError::Tls)?;
@@ -226,7 +220,12 @@ impl Controller {
     }
 
     /// Serves until `shutdown`, then ends all sessions and gives up the election.
-    pub async fn run(self, shutdown: CancellationToken) {
+    #[inline(never)]
+    pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.serve(shutdown))
+    }
+
+    async fn serve(self, shutdown: CancellationToken) {
         let forwarder = Forwarder::new(self.secure.as_ref().map(|it| it.client.clone()));
         let Config {
             limits,
@@ -274,7 +273,7 @@ impl Controller {
         let remote_operators = async {
             if let Some((listener, tls)) = https {
                 let listener = Listener::new(listener, tls);
-                http::secure::serve(secure_api, listener, shutdown.clone()).await;
+                http::listeners::serve_https(secure_api, listener, shutdown.clone()).await;
             }
         };
         let nodes = async {
@@ -284,11 +283,7 @@ impl Controller {
                 tracing::error!(%why, "gRPC listener failed");
             }
         };
-        let operators = async {
-            if let Err(why) = http::serve(api, self.http, shutdown.clone()).await {
-                tracing::error!(%why, "HTTP listener failed");
-            }
-        };
+        let operators = http::listeners::serve_http(api, self.http, shutdown.clone());
         let all = async { tokio::join!(leading, nodes, operators, remote_operators) };
         let timeout = async {
             shutdown.cancelled().await;
@@ -403,7 +398,10 @@ fn enrolment(config: &Config, url: &str) -> Result<enrolment::Shared, String> {
         ticket_secret: config.ticket_secret.clone(),
         etcd,
         own_names: match settings.renew_own && settings.ca_key.is_some() {
-            true => vec![config.id.to_string(), host(url).to_owned()],
+            true => [config.id.to_string()]
+                .into_iter()
+                .chain(host(url))
+                .collect(),
             false => Vec::new(),
         },
         id: config.id.clone(),
@@ -415,13 +413,6 @@ fn enrolment(config: &Config, url: &str) -> Result<enrolment::Shared, String> {
 fn machine() -> Option<String> {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     Some(id.trim().to_owned())
-}
-
-/// The host of `https://host:port`.
-fn host(url: &str) -> &str {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let host = rest.rsplit_once(':').map_or(rest, |(host, _)| host);
-    host.trim_matches(['[', ']'])
 }
 
 async fn open(config: &Config) -> Result<Arc<dyn Store>, String> {

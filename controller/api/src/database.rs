@@ -8,8 +8,6 @@ string_enum! {
     DatabaseState {
         /// No database is set. History stays in the store.
         None = "none",
-        /// History stays in the store until all controllers support the database.
-        Waiting = "waiting",
         /// History moves to the database.
         Connected = "connected",
         /// The database cannot be used. New history waits in the store.

@@ -34,9 +34,6 @@ pub struct Controller {
     /// Its version. Empty if it is not known.
     #[serde(default)]
     pub version: String,
-    /// Features of the responding controller that its version lacks.
-    #[serde(default)]
-    pub lacks: Vec<String>,
 }
 
 /// The addresses at which machines reach the backbone.
@@ -61,7 +58,7 @@ pub struct RelayAddresses {
     pub up: bool,
     /// The addresses of its QUIC listener.
     pub quic: Vec<String>,
-    /// The networks it is on. Empty for an older relay, which is on `internet` at `quic`.
+    /// The networks it is on.
     #[serde(default)]
     pub nets: Vec<NodeNet>,
     /// The IP address from which its session comes. Null if it is down.

@@ -9,7 +9,7 @@ use crate::{OverrideEffect, Retention, Role, RoutingPolicy, Switch};
 /// An entry of the audit log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AuditRecord {
-    /// Its number, which is its key for paging. Controllers before 0.2.0 send none.
+    /// Its number, which is its key for paging.
     pub seq: Option<u64>,
     /// The version of the record's format.
     pub v: u32,
@@ -19,7 +19,7 @@ pub struct AuditRecord {
     pub actor: String,
     /// The tenant that it concerns, if there is one.
     pub tenant: Option<String>,
-    /// The kind of object and what was done to it, such as `key.revoked`. Controllers before 0.3.0 send none.
+    /// The kind of object and what was done to it, such as `key.revoked`.
     pub action: Option<String>,
     /// What happened.
     // As stored, since another version may have written it.

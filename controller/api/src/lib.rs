@@ -42,6 +42,7 @@ mod routes;
 mod tariffs;
 mod tenants;
 mod usage;
+mod version;
 mod webhooks;
 
 pub use self::{
@@ -49,5 +50,5 @@ pub use self::{
     discovery::*, erasures::*, error::*, events::*, groups::*, limits::*, links::*, nodes::*,
     outages::*, overrides::*, page::*, params::*, policies::*, recordings::*, residency::*,
     restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*,
-    usage::*, webhooks::*,
+    usage::*, version::*, webhooks::*,
 };

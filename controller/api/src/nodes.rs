@@ -84,7 +84,7 @@ pub struct NodeInfo {
     pub lon: f64,
     /// The addresses of its QUIC listener, in order of preference.
     pub quic: Vec<String>,
-    /// The networks it is on. Empty for an older node, which is on `internet` at `quic`.
+    /// The networks it is on.
     #[serde(default)]
     pub nets: Vec<NodeNet>,
     /// An edge's public HTTP URL.
@@ -95,9 +95,6 @@ pub struct NodeInfo {
     pub admin: String,
     /// Its Longspan version.
     pub version: String,
-    /// Features of the responding controller that its version lacks.
-    #[serde(default)]
-    pub lacks: Vec<String>,
     /// The relays an edge is attached to, the primary first.
     #[schema(value_type = Vec<String>)]
     pub attached: Vec<NodeId>,
@@ -177,11 +174,11 @@ pub struct NodeStatus {
     /// Conditions that need attention, as in its `/readyz`.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// The load from its users. Null for a relay, and for an edge of early 0.1.0.
+    /// The load from its users. Null for a relay.
     pub load: Option<EdgeLoad>,
-    /// The process's share of the cores that it may use, in percent. Null for a node before 0.3.0.
+    /// The process's share of the cores that it may use, in percent.
     pub cpu_percent: Option<u32>,
-    /// How its streams arrived in the last minute. Null for a relay, and for an older edge.
+    /// How its streams arrived in the last minute. Null for a relay.
     pub delivery: Option<Playtimes>,
     /// What players have reported to it in the last 24 hours, by transport.
     #[serde(default)]
@@ -237,7 +234,7 @@ pub struct EdgeLoad {
     /// It sends many users to other regions, so it knows all edges even in a large backbone.
     #[serde(default)]
     pub steers_afar: bool,
-    /// The participants that it is planned to serve. Null for an edge before 0.9.0.
+    /// The participants that it is planned to serve.
     pub capacity: Option<u32>,
 }
 

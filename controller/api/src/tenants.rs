@@ -186,7 +186,7 @@ pub struct RemoveTenantRequest {
 /// A change that edges enforce.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Applied {
-    /// The edges that have not confirmed it. They enforce it when they reach a controller again, or are upgraded.
+    /// The edges that have not confirmed it. They enforce it when they reach a controller again.
     pub unreached: Vec<UnreachedEdge>,
 }
 
@@ -274,7 +274,7 @@ pub struct NewSigningKey {
 pub struct BindRequest {
     /// The only tenant that it signs for from now on.
     pub tenant: String,
-    /// Also if older edges, which then refuse its tokens, are connected.
+    /// It is accepted, and has no effect.
     #[serde(default)]
     pub force: bool,
     /// The operator, for the audit log.

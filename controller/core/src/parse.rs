@@ -115,7 +115,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
             rtmp: text("join.node.rtmp_url", node.rtmp_url)?,
             admin: text("join.node.admin_url", node.admin_url)?,
             version: text("join.node.version", node.version)?,
-            features: node.features,
+            features: resource::AllFeatures,
             attached: attached("join.node.attached", &node.attached)?,
             tenant_edge: None,
         },

@@ -39,13 +39,13 @@ pub struct Report {
     pub link: Link,
     /// Received rate in bit/s.
     pub rate_bps: u64,
-    /// How the reporting end sends frames the other way; older nodes do not say.
+    /// How the reporting end sends frames the other way, if it says so.
     pub sends: Option<Delivery>,
     /// What is known of its capacity and its packet loss.
     pub condition: Condition,
 }
 
-/// The condition of a link. Older nodes report the default.
+/// The condition of a link.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Condition {
     /// Estimated capacity in bit/s; `None` if no bottleneck was found.
@@ -184,7 +184,7 @@ impl Links {
         is_changed
     }
 
-    /// The conditions of a link that is up. An older sender does not report its loss, so that of probes counts.
+    /// The conditions of a link that is up. Unless its sender reports a loss, that of probes counts.
     fn measured(&self, from: &NodeId, to: &NodeId, net: &Net) -> Option<Conditions> {
         let entry = self.entry(from, to, net).filter(|it| it.up)?;
         let metrics = entry.metrics?;

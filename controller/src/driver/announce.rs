@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_proto::{features, ids::NodeId};
+use longspan_proto::{ids::NodeId, version};
 
 use longspan_clock::unix_ms;
 use longspan_core::state::{key::Key, resource};
@@ -19,8 +19,8 @@ pub async fn keep(store: &dyn Store, id: &NodeId, url: &str) {
         let resource = resource::Controller {
             url: url.to_owned(),
             seen_ms: unix_ms(),
-            features: features::announced(),
-            version: Some(env!("CARGO_PKG_VERSION").into()),
+            features: resource::AllFeatures,
+            version: Some(version::RELEASE.into()),
         };
         let key = Key::Controller(id.clone()).to_string();
         let write = Write::put(key, longspan_store::encode(&resource));

@@ -4,14 +4,14 @@
 use std::{future::ready, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use longspan_proto::ids::NodeId;
+use longspan_proto::{ids::NodeId, version::RELEASE};
 use longspan_store::audit;
 use tokio::{sync::watch, time::Instant};
 
 use super::{Leadership, renewals::Renewals};
 use longspan_core::state::{
     key::{Key, READ_TO_LEAD},
-    resource,
+    resource, version,
 };
 use longspan_store::{
     Entry, Error, Event, LeaseId, MAX_OPERATIONS, ROOT, Revision, Snapshot, Store, Txn, Watch,
@@ -272,7 +272,19 @@ struct Won {
     renewed: Instant,
 }
 
+/// A controller that was rolled back after the backbone's version had risen must not lead.
+async fn check_release(store: &dyn Store, candidate: &Candidate) -> Result<(), Error> {
+    let key = version::KEY.to_string();
+    let entries = store.read(&key, None).await?.entries;
+    let entry = entries.iter().find(|entry| *entry.key == *key);
+    let record = entry.and_then(|entry| longspan_store::decode::<version::Record>(&entry.value));
+    let backbone = record.unwrap_or_default().version;
+    let admitted = backbone.admit(&candidate.id, RELEASE);
+    admitted.map_err(|why| Error::Unavailable(why.to_string()))
+}
+
 async fn stand(store: &dyn Store, candidate: &Candidate, ttl: Duration) -> Result<Won, Error> {
+    check_release(store, candidate).await?;
     let (lease, renewed) = (random_lease(), Instant::now());
     store.grant(lease, ttl).await?;
     let resource = resource::Election {

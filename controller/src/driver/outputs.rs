@@ -93,6 +93,11 @@ impl Term<'_> {
                         .increment(1);
                     tracing::debug!(%why, "session closed");
                 }
+                SessionEnd::Closed(CloseReason::TooOld(_)) => {
+                    metrics::counter!("longspan_rejected_total", "reason" => "too_old")
+                        .increment(1);
+                    tracing::debug!(%why, "session closed");
+                }
                 // Every node may try again and again. The outage of the store is reported.
                 SessionEnd::Closed(CloseReason::Outdated) => {
                     tracing::debug!(%why, "session closed");

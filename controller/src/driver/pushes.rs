@@ -1,7 +1,7 @@
 //! The queue of messages to one node.
 //!
-//! Messages keep their order. Of directories only the newest is sent, as a change of the one that the node holds if it
-//! understands that. A directory is compared and encoded when a session sends it, not in the loop.
+//! Messages keep their order. Of directories only the newest is sent, as a change of the one that the node holds.
+//! A directory is compared and encoded when a session sends it, not in the loop.
 
 use std::{
     sync::Arc,
@@ -25,19 +25,16 @@ pub struct Held {
     pub digest: u64,
     /// The hashes of its nodes; empty: not told.
     pub entries: Vec<u64>,
-    /// It accepts a directory in parts.
+    /// A large directory is sent in parts. The filter of a tenant's edge needs it in one message.
     pub joins_parts: bool,
 }
 
-/// A queue that holds up to `limit` messages. `held` is none for a node that gets only whole directories.
-pub fn channel(limit: usize, held: Option<Held>) -> (Sender, Receiver) {
+/// A queue that holds up to `limit` messages.
+pub fn channel(limit: usize, held: Held) -> (Sender, Receiver) {
     let (send, queue) = mpsc::channel(limit);
-    let (sends_changes, joins_parts) = (
-        held.is_some(),
-        held.as_ref().is_some_and(|it| it.joins_parts),
-    );
+    let part = if held.joins_parts { PART } else { usize::MAX };
     let directories = Arc::new(Mutex::new(Directories {
-        told: held,
+        told: Some(held),
         ..Directories::default()
     }));
     let sender = Sender {
@@ -47,8 +44,7 @@ pub fn channel(limit: usize, held: Option<Held>) -> (Sender, Receiver) {
     let receiver = Receiver {
         queue,
         directories,
-        sends_changes,
-        part: if joins_parts { PART } else { usize::MAX },
+        part,
         rest: None,
     };
     (sender, receiver)
@@ -66,7 +62,6 @@ pub struct Sender {
 pub struct Receiver {
     queue: mpsc::Receiver<Queued>,
     directories: Arc<Mutex<Directories>>,
-    sends_changes: bool,
     part: usize,
     /// The unsent bytes of a directory, and the message for the last of them.
     rest: Option<Encoded>,
@@ -135,13 +130,9 @@ impl Receiver {
     }
 
     fn directory(&mut self) -> Option<to_node::Message> {
-        use to_node::Message::{Directory, DirectoryChange, EncodedDirectory};
+        use to_node::Message::{DirectoryChange, EncodedDirectory};
         let mut directories = self.directories.lock();
         let next = directories.waiting.take()?;
-        if !self.sends_changes {
-            drop(directories);
-            return Some(Directory(next.whole()));
-        }
         let held = directories.held.replace(next.clone());
         let told = directories.told.take().filter(|it| !it.entries.is_empty());
         drop(directories);
@@ -195,7 +186,6 @@ mod tests {
         let mut cx = Context::from_waker(Waker::noop());
         let next = || match receiver.poll_recv(&mut cx) {
             Poll::Ready(Some(message)) => Some(match message.message {
-                Some(to_node::Message::Directory(directory)) => Some(directory.nodes.len()),
                 Some(to_node::Message::EncodedDirectory(it)) => {
                     Some(decode(it).unwrap().nodes.len())
                 }
@@ -211,7 +201,7 @@ mod tests {
 
     #[test]
     fn newest_directory_takes_the_place_of_the_waiting_one() {
-        let (sender, mut receiver) = channel(3, None);
+        let (sender, mut receiver) = channel(3, Held::default());
         assert!(sender.push(welcome()));
         assert!(sender.push_directory(directory(1)));
         assert!(sender.push(welcome()));
@@ -220,7 +210,7 @@ mod tests {
             assert!(sender.push_directory(directory(nodes)));
         }
         assert_eq!(read(&mut receiver), [None, Some(99), None]);
-        assert!(sender.push_directory(directory(5)));
+        assert!(sender.push_directory(directory(104)));
         assert_eq!(read(&mut receiver), [Some(5)]);
     }
 
@@ -231,7 +221,7 @@ mod tests {
             entries: directory(500).whole().nodes.iter().map(hash_of).collect(),
             joins_parts: true,
         };
-        let (sender, mut receiver) = channel(3, Some(held));
+        let (sender, mut receiver) = channel(3, held);
         sender.resume(|_| None);
         assert!(sender.push_directory(directory(503)));
         assert_eq!(read(&mut receiver), [Some(3)]);
@@ -243,7 +233,7 @@ mod tests {
             joins_parts: true,
             ..Held::default()
         };
-        let (sender, mut receiver) = channel(3, Some(held));
+        let (sender, mut receiver) = channel(3, held);
         assert!(sender.push_directory(directory(999)) && sender.push(welcome()));
         let mut next = || match receiver.poll_recv(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(message) => message?.message,
@@ -268,10 +258,10 @@ mod tests {
         for (held, first) in [(directory(7), 2), (directory(8), 9)] {
             let (sender, mut receiver) = channel(
                 3,
-                Some(Held {
+                Held {
                     digest: held.digest(),
                     ..Held::default()
-                }),
+                },
             );
             sender.resume(|digest| Some(directory(7)).filter(|it| it.digest() == digest));
             let mut sent = |versions: &[usize]| {

@@ -290,8 +290,8 @@ fn new_node(id: &str, role: Role) -> Join {
         http: String::new(),
         rtmp: String::new(),
         admin: String::new(),
-        version: String::new(),
-        features: 0,
+        version: longspan_proto::version::RELEASE.into(),
+        features: resource::AllFeatures,
         attached: Vec::new(),
         tenant_edge: None,
     };
@@ -354,7 +354,7 @@ async fn store_without_writes_is_retried_with_backoff() {
     let (store, mut refused) = SlowStore::new(0).await;
     let (handle, shutdown) = leading(&store, Duration::from_secs(3)).await;
     let join = async |id, role| {
-        let (pushes, queue) = pushes::channel(4_096, None);
+        let (pushes, queue) = pushes::channel(4_096, Default::default());
         let (close, closed) = oneshot::channel();
         let joined = handle.request(|reply| Message::Join {
             join: Box::new(new_node(id, role)),

@@ -8,7 +8,6 @@ use longspan_proto::{
         self, ControllerSecrets, EnrolReply, EnrolRequest, RenewReply, RenewRequest,
         enrolment_server::Enrolment as Server,
     },
-    features::TENANT_EDGES,
     ids::NodeId,
     join_token::Role,
 };
@@ -47,15 +46,13 @@ impl Service {
         address: &str,
     ) -> Result<(Arc<Enrolment>, Enrolled), Status> {
         let enrolment = settings(&self.enrolment)?.clone();
+        let backbone = self.handle.backbone.inspect(query::backbone_version).await;
+        let backbone = backbone.map_err(|why| Status::unavailable(why.to_string()))?;
+        // The previous release (`release_0_9`) announces none.
+        let release = Some(request.version.as_str()).filter(|release| !release.is_empty());
+        let admitted = backbone.admit("this machine", release.unwrap_or("0.9.0"));
+        admitted.map_err(|why| Status::failed_precondition(why.to_string()))?;
         let mut request = parse(request, address).map_err(Status::invalid_argument)?;
-        if request.tenant_edge_obstacle.is_none() {
-            let lacking = self
-                .handle
-                .backbone
-                .inspect(query::lacks_tenant_edges)
-                .await;
-            request.tenant_edge_obstacle = lacking.unwrap_or_else(|why| Some(why.to_string()));
-        }
         if request.hosts.is_empty() {
             request.hosts.push(address.to_owned());
         }
@@ -204,9 +201,6 @@ fn parse(request: EnrolRequest, address: &str) -> Result<enrolment::Request, Str
         hosts: request.hosts,
         address: address.to_owned(),
         is_name_down: false,
-        tenant_edge_obstacle: (!TENANT_EDGES.is_in(request.features)).then(|| {
-            "this token is for a tenant's edge, which needs a newer release of longspan".to_owned()
-        }),
     })
 }
 

@@ -8,6 +8,7 @@ mod admission;
 mod api;
 mod certificate;
 mod confinement;
+mod connection;
 mod demands;
 pub mod enrolment;
 mod serve;
@@ -34,7 +35,6 @@ use longspan_proto::{
         ToNode, TranscodesReply, TranscodesRequest, VerifyTokenReply, VerifyTokenRequest,
         from_node, nodes_server::Nodes,
     },
-    features::{DIRECTORY_CHANGES, SUBSETS},
     ids::NodeId,
 };
 use prost::Message as _;
@@ -174,9 +174,6 @@ impl Nodes for Service {
         .map_err(|wait| retry_after(wait, "the leader is admitting other nodes"))?;
         let scope = peer.as_ref().and_then(|peer| peer.scope.clone());
         if let Some(scope) = &scope {
-            if let Some(why) = self.inspect(query::lacks_tenant_edges).await? {
-                return Err(Status::failed_precondition(why));
-            }
             join = confinement::join(scope, join);
         }
         let tenant = scope.map(|scope| scope.tenant);
@@ -191,10 +188,9 @@ impl Nodes for Service {
             None => pushes::Held {
                 digest,
                 entries,
-                joins_parts: SUBSETS.is_in(join.node.features),
+                joins_parts: true,
             },
         };
-        let held = DIRECTORY_CHANGES.is_in(join.node.features).then_some(held);
         let (pushes, queue) = pushes::channel(self.limits.session_queue, held);
         let (close, closed) = oneshot::channel();
         let to = Session { pushes, close };
@@ -462,6 +458,9 @@ impl Stream for Pushes {
                 }
                 Ok(why @ SessionEnd::Closed(CloseReason::NameInUse { .. })) => {
                     Status::already_exists(why.to_string())
+                }
+                Ok(why @ SessionEnd::Closed(CloseReason::TooOld(_))) => {
+                    Status::failed_precondition(why.to_string())
                 }
                 Ok(why @ SessionEnd::Closed(CloseReason::Outdated)) => {
                     Status::unavailable(why.to_string())

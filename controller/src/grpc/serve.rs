@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use futures_util::stream;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use longspan_proto::control::{enrolment_server::EnrolmentServer, nodes_server::NodesServer};
 use longspan_tls::{Certificate, Listener};
 use rustls::{
@@ -23,7 +23,11 @@ use tonic::{
     },
 };
 
-use super::{Service, enrolment};
+use super::{
+    Service,
+    connection::{Connection, identified},
+    enrolment,
+};
 use crate::config::Tls;
 
 /// The longest message of a node, in bytes: thousands of link reports.
@@ -38,6 +42,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Lets only nodes with a certificate of ours pass, where there is TLS: without it only this machine reaches the port.
 #[allow(clippy::result_large_err, reason = "the signature of an interceptor")]
 fn certified(request: Request<()>) -> Result<Request<()>, Status> {
+    let request = identified(request)?;
     let tls = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
     match tls.is_some_and(|tls| tls.peer_certs().is_none()) {
         true => Err(Status::unauthenticated(
@@ -102,25 +107,23 @@ pub async fn serve(
         .http2_keepalive_interval(Some(PING_EVERY))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .add_service(InterceptedService::new(nodes, certified))
-        .add_service(joining);
-    let stopped = shutdown.cancelled_owned();
-    match tls {
+        .add_service(InterceptedService::new(joining, identified));
+    let incoming = match tls {
         None => {
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-            router
-                .serve_with_incoming_shutdown(incoming, stopped)
-                .await?;
+            incoming.map_ok(Connection::plain).boxed()
         }
         Some(config) => {
             let listener = Listener::new(listener, config);
-            let incoming = stream::unfold(listener, async |mut listener| {
-                let stream = listener.next().await?;
-                Some((Ok::<_, io::Error>(stream), listener))
+            let incoming = stream::unfold(listener, |mut listener| async move {
+                let connection = Connection::secure(listener.next().await?);
+                Some((Ok::<_, io::Error>(connection), listener))
             });
-            router
-                .serve_with_incoming_shutdown(incoming, stopped)
-                .await?;
+            incoming.boxed()
         }
-    }
+    };
+    router
+        .serve_with_incoming_shutdown(incoming, shutdown.cancelled_owned())
+        .await?;
     Ok(())
 }

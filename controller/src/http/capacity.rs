@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use axum::Json;
 use longspan_api::{Capacity, CapacityQuery, CreateRoomRequest, Expected, Redundancy, SinglePoint};
-use longspan_core::state::query;
 use longspan_platform::capacity::LEAD;
 
 use super::{
@@ -85,7 +84,6 @@ pub async fn expected(app: &Call, body: &CreateRoomRequest) -> Result<Expected, 
     {
         within("the expected size", *count, 0..=MAX_EXPECTED)?;
     }
-    app.inspect(query::check_expected).await??;
     let regions = Vec::from_iter(expected.expected_by_region.keys().cloned());
     if !regions.is_empty() {
         app.services()?.capacity.check_regions(regions).await?;

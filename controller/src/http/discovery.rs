@@ -5,11 +5,14 @@ use std::{collections::BTreeMap, time::Duration};
 use axum::{Json, extract::State, http::Uri};
 use futures_util::future::join_all;
 use longspan_api::{Addresses, Controller, Controllers, PageQuery, RelayAddresses, Role};
-use longspan_proto::features;
+use longspan_proto::version;
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{App, Failure, Reply, page::Paging};
-use crate::driver::Leadership;
+use crate::{
+    config::{has_address, host},
+    driver::Leadership,
+};
 use longspan_clock::unix_ms;
 use longspan_core::state::{CONTROLLER_KEPT, key::Key, query, resource};
 use longspan_platform::{enrolment::known_controllers, retention_clock};
@@ -35,8 +38,7 @@ pub async fn list_controllers(app: State<App>, paging: Paging) -> Json<Controlle
     let own = app.id.to_string();
     let announcement = Announcement {
         url: app.grpc_url.to_string(),
-        features: features::announced(),
-        version: env!("CARGO_PKG_VERSION").into(),
+        version: version::RELEASE.into(),
     };
     urls.insert(own.clone(), announcement);
     let leader = match &*app.handle.leadership.borrow() {
@@ -60,7 +62,6 @@ pub async fn list_controllers(app: State<App>, paging: Paging) -> Json<Controlle
             reachable,
             clock_offset_ms,
             version: controller.version,
-            lacks: features::missing(controller.features, false),
         }
     });
     let hold = timeout(TIMEOUT, retention_clock::hold(&*app.handle.store));
@@ -95,7 +96,6 @@ pub(super) async fn is_running_controller(app: &App, id: &str) -> Result<bool, F
 #[derive(Default)]
 pub(super) struct Announcement {
     url: String,
-    pub features: u64,
     version: String,
 }
 
@@ -112,9 +112,8 @@ pub(super) async fn announced(app: &App) -> Result<BTreeMap<String, Announcement
         };
         let stored: resource::Controller = longspan_store::decode(&entry.value)?;
         let announcement = Announcement {
+            version: stored.release().to_owned(),
             url: stored.url,
-            features: stored.features,
-            version: stored.version.unwrap_or_else(|| "0.1.0".into()),
         };
         (stored.seen_ms >= since_ms).then(|| (id.into(), announcement))
     });
@@ -123,14 +122,8 @@ pub(super) async fn announced(app: &App) -> Result<BTreeMap<String, Announcement
 
 async fn accepts_connections(url: &str) -> Option<bool> {
     let uri: Uri = url.parse().ok().filter(|_| has_address(url))?;
-    let host = uri.host()?.trim_matches(['[', ']']);
-    let connect = TcpStream::connect((host, uri.port_u16()?));
+    let connect = TcpStream::connect((host(url)?, uri.port_u16()?));
     Some(matches!(timeout(TIMEOUT, connect).await, Ok(Ok(_))))
-}
-
-/// Without `controller.grpc_url` a controller may only know that it listens on all addresses.
-fn has_address(url: &str) -> bool {
-    !url.contains("://0.0.0.0:") && !url.contains("://[::]:")
 }
 
 /// List the addresses of controllers and relays

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::time::timeout;
 use tonic::{
-    Code, Status,
+    Status,
     transport::{Channel, Endpoint},
 };
 use tower::ServiceExt;
@@ -100,7 +100,7 @@ impl Forwarder {
                 .ok()?
                 .get_ref()
                 .unix_ms;
-            (theirs_ms > 0).then(|| longspan_clock::offset_ms(theirs_ms, sent.elapsed()))
+            Some(longspan_clock::offset_ms(theirs_ms, sent.elapsed()))
         };
         timeout(CONNECT_TIMEOUT, measure).await.ok()?
     }
@@ -123,8 +123,7 @@ impl Forwarder {
     }
 }
 
-/// Passes a follower's requests to the leader. If that cannot be reached, or is too old, the follower answers what it
-/// can by itself.
+/// Passes a follower's requests to the leader. If that cannot be reached, the follower answers what it can by itself.
 pub async fn to_leader(
     State(app): State<App>,
     request: Request,
@@ -153,7 +152,7 @@ pub async fn to_leader(
             .map(ToString::to_string)
             .unwrap_or_default(),
         headers: encode(&head.headers),
-        body: body.clone(),
+        body,
     };
     let response = async {
         let mut replies = client.forward(forwarded).await?.into_inner();
@@ -173,9 +172,6 @@ pub async fn to_leader(
                 .take_until(app.shutdown.cancelled_owned());
             let status = status.unwrap_or(StatusCode::BAD_GATEWAY);
             return Ok((status, decode(&first.headers), Body::from_stream(body)).into_response());
-        }
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            return Ok(next.run(Request::from_parts(head, body.into())).await);
         }
         Ok(Err(status)) => status.message().to_owned(),
         Err(_) => format!("no response within {RESPONSE_TIMEOUT:?}"),

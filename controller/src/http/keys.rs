@@ -100,7 +100,7 @@ pub async fn bind_key(
     Ok(Json(
         app.services()?
             .keys
-            .bind(&path.id, &tenant, body.force, &author)
+            .bind(&path.id, &tenant, &author)
             .await?,
     ))
 }

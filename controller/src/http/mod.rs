@@ -21,6 +21,7 @@ mod forward;
 mod input;
 mod keys;
 mod limits;
+pub mod listeners;
 mod messages;
 mod nodes;
 mod outages;
@@ -34,13 +35,13 @@ mod room_control;
 mod room_events;
 mod rooms;
 mod routes;
-pub mod secure;
 mod snapshots;
 mod stream_keys;
 mod tariffs;
 mod tenants;
 mod tokens;
 mod usage;
+mod version;
 mod webhooks;
 
 use std::sync::Arc;
@@ -55,7 +56,7 @@ use axum::{
 };
 use longspan_api::{ErrorCode, ErrorResponse};
 use longspan_proto::ids::NodeId;
-use tokio::{net::TcpListener, sync::oneshot};
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use utoipa::{
     OpenApi,
@@ -230,6 +231,9 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             nodes::remove_node => OPERATE,
             outages::get_outages => READ,
             outages::accept_store => ADMINISTER,
+            version::get_version => READ,
+            version::hold_version => OPERATE,
+            version::release_version => OPERATE,
         ]),
         ("links", all![
             routes::list_links => READ,
@@ -434,17 +438,6 @@ pub fn router(app: App) -> Router {
     .fallback(missing)
     .method_not_allowed_fallback(wrong_method)
     .with_state(app)
-}
-
-/// Serves until `shutdown`.
-pub async fn serve(
-    router: Router,
-    listener: TcpListener,
-    shutdown: CancellationToken,
-) -> std::io::Result<()> {
-    axum::serve(listener, router)
-        .with_graceful_shutdown(shutdown.cancelled_owned())
-        .await
 }
 
 fn page(html: &'static str) -> Response {

@@ -59,17 +59,13 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         home: body.home.as_deref().map(parsed).transpose()?,
         transcoding: body.transcoding.filter(|it| *it != Transcoding::OnDemand),
     };
-    match &settings.transcoding {
-        Some(Transcoding::Other(other)) => {
-            return Err(Failure::bad(format!(
-                "unknown transcoding {other:?}; expected one of: on_demand, always, off"
-            )));
-        }
-        Some(_) => app.inspect(query::check_transcoding).await??,
-        None => {}
+    if let Some(Transcoding::Other(other)) = &settings.transcoding {
+        return Err(Failure::bad(format!(
+            "unknown transcoding {other:?}; expected one of: on_demand, always, off"
+        )));
     }
     if let Some(starts_ms) = body.starts_ms {
-        check_start(&app, starts_ms).await?;
+        check_start(starts_ms)?;
     }
     if body.p2p {
         let mode = body.policy.as_ref().and_then(|it| it.mode.as_ref());
@@ -125,15 +121,14 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
 }
 
 /// A start time in the past is accepted, so that a request can be repeated.
-async fn check_start(app: &Call, starts_ms: u64) -> Result<(), Failure> {
+fn check_start(starts_ms: u64) -> Result<(), Failure> {
     if !(EARLIEST_START_MS..=unix_ms() + YEAR.as_millis() as u64).contains(&starts_ms) {
         return Err(Failure::bad(format!(
             "starts_ms is {starts_ms} ({}); expected Unix milliseconds, at most 366 days ahead",
             Utc(starts_ms)
         )));
     }
-    let supported = app.inspect(|state| query::check_scheduling(state, "start times"));
-    Ok(supported.await??)
+    Ok(())
 }
 
 /// Rooms that are created together race to store a new policy class, so the losers try again.

@@ -48,7 +48,7 @@ pub async fn get_route_table(app: Call, Query(query): Query<TableQuery>) -> Repl
         let routes = routes.map(|(to, paths)| (to.to_string(), paths.iter().map(view).collect()));
         Ok(RouteTable {
             node: query.node,
-            version: query::view_version(state),
+            version: query::view_table_version(state),
             routes: routes.collect(),
         })
     });
@@ -107,7 +107,7 @@ pub async fn get_topology(app: Call) -> Reply<Topology> {
             (from.clone(), primary.collect())
         });
         Topology {
-            version: query::view_version(state),
+            version: query::view_table_version(state),
             nodes: query::view_nodes(state),
             links: query::view_links(state),
             routes: routes.collect(),

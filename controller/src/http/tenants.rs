@@ -88,16 +88,6 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
             "unknown quota {unknown:?}; expected one of: {known}"
         )));
     }
-    if new.transcodes.is_some() {
-        app.inspect(query::check_transcoding).await??;
-    }
-    if new.slides_mb.is_some() {
-        app.inspect(|state| query::check_slides(state, "a quota of slides"))
-            .await??;
-    }
-    if new.exports.is_some() {
-        app.inspect(query::check_export_quota).await??;
-    }
     let is_kept = |quota: &str| !unlimited.iter().any(|it| it == quota);
     let set_quotas = |quotas: &mut Quotas| {
         quotas.rooms = new.rooms.or(quotas.rooms.filter(|_| is_kept("rooms")));

@@ -9,7 +9,6 @@ use longspan_api::{
     NewJoinToken, PageQuery, Place, RevokeRequest, Revoked,
 };
 use longspan_proto::{
-    features::ROOM_CONTROL,
     ids::{Region, Tenant},
     join_token::Role,
 };
@@ -21,12 +20,10 @@ use longspan_topology::{
 use super::{
     Failure, Reply,
     auth::Call,
-    discovery::announced,
     input::{Body, Path, parsed, seconds, within},
     page::Paging,
 };
 use longspan_clock::unix_ms;
-use longspan_core::state::query;
 use longspan_platform::enrolment::{Error, NewToken, resource::Kind};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(3_600);
@@ -72,7 +69,7 @@ pub async fn create_join_token(
         place: place.clone(),
         ttl,
         uses,
-        remove_after: remove_after(&app, &body).await?,
+        remove_after: remove_after(&body)?,
     };
     let token = services
         .members
@@ -153,15 +150,12 @@ async fn kind(app: &Call, role: Role, body: &JoinTokenRequest) -> Result<Kind, F
     });
     let serves = serves.collect::<Result<_, _>>()?;
     app.services()?.tenants.get(&tenant).await?;
-    if let Some(why) = app.inspect(query::lacks_tenant_edges).await? {
-        return Err(Failure::conflict(ErrorCode::Refused, why));
-    }
     let tenant = tenant.to_string();
     Ok(Kind::TenantEdge { tenant, serves })
 }
 
 /// `None` unless the token is ephemeral.
-async fn remove_after(app: &Call, body: &JoinTokenRequest) -> Result<Option<Duration>, Failure> {
+fn remove_after(body: &JoinTokenRequest) -> Result<Option<Duration>, Failure> {
     let after = match (body.ephemeral, body.remove_after_s) {
         (Some(true), None) => DEFAULT_REMOVE_AFTER,
         (Some(true), Some(s)) => seconds("remove_after_s", s, MIN_TTL, MAX_TTL)?,
@@ -171,16 +165,7 @@ async fn remove_after(app: &Call, body: &JoinTokenRequest) -> Result<Option<Dura
     if body.role != api::Role::Edge {
         return Err(Failure::bad("only edges can be ephemeral"));
     }
-    // A controller without this feature would drop the field when it updates the stored token.
-    let controllers = announced(app).await.map_err(Failure::unavailable)?;
-    let mut controllers = controllers.into_iter();
-    match controllers.find(|(id, other)| *app.id != **id && !ROOM_CONTROL.is_in(other.features)) {
-        Some((old, _)) => Err(Failure::conflict(
-            ErrorCode::Refused,
-            format!("controller {old} does not support ephemeral edges; upgrade or remove it"),
-        )),
-        None => Ok(Some(after)),
-    }
+    Ok(Some(after))
 }
 
 /// The location in the request, or else that of a known cloud region or city.

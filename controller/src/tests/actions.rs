@@ -205,7 +205,7 @@ async fn an_unmute_lifts_only_the_mutes_that_its_edge_knew() {
 
 #[tokio::test]
 async fn an_end_or_a_stop_spares_a_later_class() {
-    let (controller, old_ms) = (Running::embedded().await, unix_ms() - 1_000);
+    let (controller, old_ms) = (Running::without_autonomy().await, unix_ms() - 1_000);
     let end_and_stop = |room: &str, at_ms: u64| {
         let until_ms = at_ms + HOUR_MS;
         let stop = StoppedStream {
@@ -259,8 +259,7 @@ async fn what_was_removed_or_erased_does_not_return() {
         controller.deliver(batch).await;
     };
     // It does not answer, so the erasures stay pending.
-    let mut info = super::node::info("bj-edge-1", longspan_proto::control::Role::Edge, 1);
-    info.features = longspan_proto::features::announced();
+    let info = super::node::info("bj-edge-1", longspan_proto::control::Role::Edge, 1);
     let _cut_off = Node::join(&controller.grpc, info, 0).await.unwrap();
     let erase = async {
         tokio::join!(

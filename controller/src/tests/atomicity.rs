@@ -5,12 +5,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use longspan_proto::{
-    control::{Role, nodes_client::NodesClient},
-    features::{RECORDING, ROOM_CONTROL},
-};
+use longspan_proto::control::{Role, nodes_client::NodesClient};
 use longspan_store::{Compare, Entry, ROOT, Txn};
-use longspan_tests::{TIMEOUT, within};
+use longspan_tests::{TIMEOUT, eventually, within};
 use rcgen::KeyPair;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -143,6 +140,8 @@ fn script() -> Vec<(&'static str, Value)> {
         ("/rooms", north(json!({"room": "art"}))),
         ("/rooms/art/recordings/start?tenant=north", json!({})),
         ("/tenants/north/remove", json!({"force": true})),
+        ("/version/hold", why(json!({}))),
+        ("/version/release", json!({})),
         ("/routes/pin", route.clone()),
         ("/routes/unpin", route),
         ("/links/bj-relay-1/hk-relay-1/cordon", why(json!({}))),
@@ -260,6 +259,17 @@ impl Trial {
             .controller
             .until("/api/v1/keys", |keys| keys != &json!([]))
             .await;
+        // The leader of a new backbone stores these by itself.
+        for own in ["platform/version", "platform/tenants/default/tenant"] {
+            let is_stored = async || {
+                let entries = store.contents().await;
+                entries
+                    .iter()
+                    .any(|entry| entry.key.ends_with(own))
+                    .then_some(())
+            };
+            eventually(own, is_stored).await;
+        }
         if ["/routes/", "/links/", "/nodes/hk", "/recordings/start"]
             .iter()
             .any(|part| path.contains(part))
@@ -313,13 +323,9 @@ async fn join_nodes(world: &World, running: &mut JoinSet<()>) {
         let channel = world
             .channel(Some(Identity::from_pem(pair.certificate, pair.key)))
             .await;
-        let bits = (0..u64::BITS).map(|bit| 1 << bit);
-        let features = bits
-            .filter(|bit| ROOM_CONTROL.is_in(*bit) || RECORDING.is_in(*bit))
-            .sum();
         let mut info = node::info(id, role, 1);
         if role == Role::Edge {
-            (info.features, info.attached) = (features, vec![peer.into()]);
+            info.attached = vec![peer.into()];
         }
         let node = Node::join_by(NodesClient::new(channel), info, 0, 0, None)
             .await

@@ -8,7 +8,7 @@ use super::{Running, TOKEN, node::Node};
 
 /// Two relays that are linked in both directions, and an edge.
 async fn backbone() -> (Running, [Node; 3]) {
-    let controller = Running::embedded().await;
+    let controller = Running::without_autonomy().await;
     let bj = Node::relay(&controller.grpc, "bj-relay-1").await;
     let hk = Node::relay(&controller.grpc, "hk-relay-1").await;
     let edge = Node::edge(&controller.grpc, "hk-edge-1").await;

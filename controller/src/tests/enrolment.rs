@@ -103,7 +103,8 @@ impl World {
             node: name.to_owned(),
             // Counts for controllers only.
             hosts: vec!["127.0.0.1".to_owned()],
-            features: longspan_proto::features::announced(),
+            version: longspan_proto::version::RELEASE.into(),
+            ..EnrolRequest::default()
         };
         let mut client = EnrolmentClient::new(self.channel(None).await);
         within("an enrolment", client.enrol(request))

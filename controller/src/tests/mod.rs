@@ -74,6 +74,8 @@ impl Running {
                 lease_ttl: Duration::from_secs(2),
                 election_ttl: Duration::from_secs(2),
                 store_timeout: Duration::from_secs(1),
+                // So that a stream's generations count from 1.
+                snapshot_max_age: Duration::ZERO,
                 ..Limits::default()
             },
         }
@@ -81,6 +83,11 @@ impl Running {
 
     async fn embedded() -> Running {
         Running::embedded_with(|_| ()).await
+    }
+
+    /// A stream's generations count from 1, and no change waits for relays.
+    async fn without_autonomy() -> Running {
+        Running::embedded_with(|config| config.limits.snapshot_max_age = Duration::ZERO).await
     }
 
     async fn embedded_with(change: impl FnOnce(&mut Config)) -> Running {

@@ -6,6 +6,7 @@ use longspan_proto::control::{
     self, ClaimRequest, FromNode, LinkReport, ToNode, from_node::Message as FromNodeMessage,
     nodes_client::NodesClient, to_node::Message as ToNodeMessage,
 };
+use longspan_proto::{directory, version};
 use longspan_tests::within;
 use longspan_topology::{encoding, routes::Routes};
 use tokio::sync::mpsc;
@@ -20,6 +21,8 @@ pub struct Node {
     incoming: Streaming<ToNode>,
     pub session: i64,
     connection: u64,
+    held: control::Directory,
+    /// The names in the directory that it holds.
     pub directory: Vec<String>,
     pub draining: Vec<String>,
     pub table: Option<Routes>,
@@ -41,6 +44,7 @@ pub fn info(id: &str, role: control::Role, boot: u64) -> control::Node {
         region: id.split('-').next().unwrap().into(),
         zone: "a".into(),
         quic_addresses: vec!["127.0.0.1:7443".into()],
+        version: version::RELEASE.into(),
         ..Default::default()
     }
 }
@@ -111,6 +115,7 @@ impl Node {
             incoming: response.into_inner(),
             session: 0,
             connection: 0,
+            held: Default::default(),
             directory: Vec::new(),
             draining: Vec::new(),
             table: held,
@@ -199,40 +204,33 @@ impl Node {
         let message = within("a message", self.incoming.message()).await?;
         let message = message.ok_or_else(|| Status::ok("the session ended"))?;
         match message.message.expect("a message") {
-            ToNodeMessage::Store(_) => {}
+            ToNodeMessage::Store(_) | ToNodeMessage::Pace(_) => {}
             ToNodeMessage::Welcome(welcome) => {
                 self.session = welcome.session;
                 self.connection = welcome.connection;
             }
-            ToNodeMessage::Directory(directory) => {
-                let draining = directory.nodes.iter().filter(|n| n.draining);
-                self.draining = draining.map(|n| n.id.clone()).collect();
-                self.directory = directory.nodes.into_iter().map(|n| n.id).collect();
+            ToNodeMessage::Directory(whole) => self.hold(whole),
+            ToNodeMessage::EncodedDirectory(whole) => self.hold(directory::decode(whole).unwrap()),
+            ToNodeMessage::DirectoryChange(change) => {
+                let change = directory::decode_change(change).unwrap();
+                self.hold(directory::apply(self.held.clone(), change).unwrap());
             }
-            ToNodeMessage::DirectoryChange(_)
-            | ToNodeMessage::EncodedDirectory(_)
-            | ToNodeMessage::DirectoryPart(_)
-            | ToNodeMessage::Pace(_) => {
-                panic!("it has not announced the feature")
-            }
+            ToNodeMessage::DirectoryPart(_) => panic!("no test has so large a directory"),
             ToNodeMessage::Table(table) => {
                 let last = self.table.take().unwrap_or_default();
                 let table =
                     encoding::decode(&table, &last).expect("a difference to the last table");
                 self.table = Some(table);
             }
-            ToNodeMessage::Query(control::Query {
-                id,
-                request: Some(control::query::Request::Jobs(_)),
-            }) => {
-                let reply = Some(control::answer::Reply::Jobs(Default::default()));
+            ToNodeMessage::Query(control::Query { id, request }) => {
+                use control::{answer::Reply, query::Request};
+                self.is_asked_to_confirm |= matches!(request, Some(Request::Confirm(_)));
+                // An answer without a reply fails its query at once.
+                let is_jobs = matches!(request, Some(Request::Jobs(_)));
+                let reply = is_jobs.then(|| Reply::Jobs(Default::default()));
                 self.try_send(FromNodeMessage::Answer(control::Answer { id, reply }))
                     .await;
             }
-            ToNodeMessage::Query(control::Query {
-                request: Some(control::query::Request::Confirm(_)),
-                ..
-            }) => self.is_asked_to_confirm = true,
             ToNodeMessage::Snapshot(snapshot) => self
                 .snapshot
                 .extend(snapshot.entries.into_iter().map(|entry| entry.key)),
@@ -241,7 +239,6 @@ impl Node {
             | ToNodeMessage::Tenancy(_)
             | ToNodeMessage::Ticket(_)
             | ToNodeMessage::Keyring(_)
-            | ToNodeMessage::Query(_)
             | ToNodeMessage::UserKeys(_) => {}
             ToNodeMessage::Trace(trace) => {
                 let tracks = self.traced.clone();
@@ -265,6 +262,13 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    fn hold(&mut self, directory: control::Directory) {
+        let draining = directory.nodes.iter().filter(|n| n.draining);
+        self.draining = draining.map(|n| n.id.clone()).collect();
+        self.directory = directory.nodes.iter().map(|n| n.id.clone()).collect();
+        self.held = directory;
     }
 
     /// Receives messages until the condition holds.

@@ -93,7 +93,7 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
     let default = Tenant::default_tenant();
     leader
         .keys
-        .bind("south", &default, false, &author())
+        .bind("south", &default, &author())
         .await
         .unwrap();
     leader.keys.revoke("north", None, &author()).await.unwrap();
@@ -101,11 +101,11 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
     assert!(
         leader
             .keys
-            .bind("north", &default, false, &author())
+            .bind("north", &default, &author())
             .await
             .is_err()
     );
-    // An older edge would keep its keys if the file were empty.
+    // An edge of release 0.9.0 would keep its keys if the file were empty.
     leader.keys.revoke("both", None, &author()).await.unwrap();
     assert_eq!(ids().await, ["_unused"]);
     let stored = store.read("/", None).await.unwrap().entries;

@@ -98,7 +98,7 @@ async fn better_paths_are_used_and_broken_ones_left() {
 
 #[tokio::test]
 async fn stream_has_one_publisher_per_generation() {
-    let controller = Running::embedded().await;
+    let controller = Running::without_autonomy().await;
     let _relay = Node::relay(&controller.grpc, "hk-relay").await;
     let mut a = Node::edge(&controller.grpc, "hk-edge-1").await;
     let mut b = Node::edge(&controller.grpc, "sg-edge-1").await;
@@ -148,7 +148,7 @@ async fn stream_has_one_publisher_per_generation() {
 
 #[tokio::test]
 async fn node_resumes_its_session_unless_it_restarted() {
-    let controller = Running::embedded().await;
+    let controller = Running::without_autonomy().await;
     let mut edge = Node::edge(&controller.grpc, "hk-edge-1").await;
     edge.watch("class").await;
     edge.until(|e| e.rooms.contains_key("class")).await.unwrap();
@@ -189,8 +189,9 @@ async fn dead_node_is_removed_with_its_lease() {
         .until(|n| n.directory.len() == 3)
         .await
         .expect("all are there");
-    edge.claim("class", "teacher", "ann").await.unwrap();
-    let held = |r: &serde_json::Value| r["streams"][0]["generation"] == "0.1";
+    let claim = edge.claim("class", "teacher", "ann").await.unwrap();
+    let generation = format!("0.{}", claim.generation);
+    let held = |r: &serde_json::Value| r["streams"][0]["generation"] == generation;
     controller.until("/api/v1/rooms/class", held).await;
     drop(edge);
     let keep = async {

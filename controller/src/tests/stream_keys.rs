@@ -1,9 +1,6 @@
 //! Stream keys: made, listed and revoked by operators, checked for edges.
 
-use longspan_proto::{
-    control::{Role, StreamKeyReply, StreamKeyRequest},
-    features,
-};
+use longspan_proto::control::{Role, StreamKeyReply, StreamKeyRequest};
 use longspan_tests::within;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -107,15 +104,14 @@ async fn what_could_open_nothing_is_refused() {
 #[tokio::test]
 async fn a_change_is_sent_to_relays_before_they_are_asked_to_confirm_it() {
     let controller = Running::embedded().await;
-    let mut info = node::info("hk-relay-1", Role::Relay, 1);
-    info.features = features::AUTONOMY.bit() | features::ROOM_CONTROL.bit();
+    let info = node::info("hk-relay-1", Role::Relay, 1);
     let mut relay = node::Node::join(&controller.grpc, info, 0).await.unwrap();
     relay
         .until(|relay| !relay.snapshot.is_empty())
         .await
         .unwrap();
 
-    // The relay never answers, which delays the request but does not fail it.
+    // The relay does not answer in time, which delays the request but does not fail it.
     let body = json!({"room": "math", "stream": "teacher", "identity": "ms-li"});
     let (status, created) = controller.post(KEYS, body).await;
     assert_eq!(status, 200, "{created}");

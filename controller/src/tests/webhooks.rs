@@ -1,10 +1,8 @@
-//! The stored form of webhooks' URLs, beside controllers of this release and of the one before.
+//! The stored form of webhooks' URLs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{Router, extract::RawQuery, http::StatusCode, routing::post};
-use longspan_clock::unix_ms;
-use longspan_proto::features::{self, HISTORY};
 use longspan_store::{Store, Txn, Write, embedded::Embedded};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -22,12 +20,6 @@ async fn put(store: &dyn Store, key: &str, value: &Value) {
     store.commit(txn).await.unwrap();
 }
 
-async fn announce_follower(store: &dyn Store, features: u64) {
-    let follower =
-        json!({"v": 1, "url": "http://127.0.0.1:1", "seen_ms": unix_ms(), "features": features});
-    put(store, "/longspan/v1/controllers/follower", &follower).await;
-}
-
 async fn stored(store: &dyn Store) -> Value {
     serde_json::from_str(&store.get(KEY).await.unwrap().unwrap().value).unwrap()
 }
@@ -42,12 +34,9 @@ async fn start(store: &Arc<dyn Store>, encryption_key: &str) -> Running {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn urls_are_encrypted_while_all_controllers_can_read_that() {
+async fn urls_are_encrypted_also_those_that_were_stored_as_plain_text() {
     let dir = tempfile::tempdir().unwrap();
     let store: Arc<dyn Store> = Arc::new(Embedded::open(&dir.path().join("store")).await.unwrap());
-    let older = (0..u64::BITS).map(|bit| 1 << bit);
-    let older: u64 = older.take_while(|bit| !HISTORY.is_in(*bit)).sum();
-    announce_follower(&*store, older).await;
     let running = start(&store, SECRET).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/hush?key=hush", listener.local_addr().unwrap());
@@ -60,19 +49,9 @@ async fn urls_are_encrypted_while_all_controllers_can_read_that() {
         let path = format!("{LIST}/{}/test", webhook["id"].as_str().unwrap());
         running.post(&path, json!({})).await.1
     };
-    let audited = async |action: &str| {
-        let has_action = |audit: &Value| audit.to_string().contains(&format!("\"{action}\""));
-        running.until("/api/v1/audit", has_action).await
-    };
-
     let (_, first) = running.post(LIST, json!({"url": url})).await;
-    let plain = stored(&*store).await;
-    assert_eq!(plain["v"], 1);
-    assert_eq!(plain["webhooks"][0]["url"], url);
-
-    announce_follower(&*store, features::announced()).await;
-    audited("encrypted").await;
-    assert_eq!(stored(&*store).await["v"], 2);
+    let mut plain = stored(&*store).await;
+    assert_eq!(plain["v"], 3);
     assert_eq!(running.get(LIST).await[0]["url"], url);
     assert_eq!(test(&first).await["status"], 204);
 
@@ -98,11 +77,17 @@ async fn urls_are_encrypted_while_all_controllers_can_read_that() {
         );
     }
 
-    announce_follower(&*store, older).await;
-    audited("decrypted").await;
-    let restored = stored(&*store).await;
-    assert_eq!(restored["v"], 1);
-    assert_eq!(restored["webhooks"][0], plain["webhooks"][0]);
+    running.stop().await;
+    plain["v"] = 1.into();
+    let webhook = plain["webhooks"][0].as_object_mut().unwrap();
+    webhook.remove("sealed_url").unwrap();
+    webhook.insert("url".into(), url.clone().into());
+    put(&*store, KEY, &plain).await;
+    let running = start(&store, SECRET).await;
+    let is_audited = |audit: &Value| audit.to_string().contains("\"encrypted\"");
+    running.until("/api/v1/audit", is_audited).await;
+    assert!(!stored(&*store).await.to_string().contains("/hush"));
+    assert_eq!(running.get(LIST).await[0]["url"], url);
 }
 
 #[tokio::test(flavor = "multi_thread")]

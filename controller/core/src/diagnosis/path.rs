@@ -41,7 +41,7 @@ pub(super) fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
         let expected_ms = usual_age_ms.saturating_add(waited_ms);
         let late_ms = Some(feed.age_ms.saturating_sub(expected_ms)).filter(|it| *it > LATE_MS);
         let dropped_ms = match u64::from(lost_ms(feed)) {
-            // An older edge counts only groups.
+            // Stored records of early releases count only groups.
             0 if feed.dropped_groups > 0 && feed.playtimes() == [[0; 3]; 2] => STALL_MS,
             lost_ms => lost_ms.min(feed.span.end - feed.span.start),
         };

@@ -18,6 +18,7 @@ pub(super) const CDN: &[&str] = &[
 pub(super) const PREPARED: &[&str] = &["platform/tenants/{}/rooms/{}/prepared"];
 pub(super) const GENERATION_FLOOR: &[&str] = &["platform/generation-floor"];
 const STORE_LOSS: &[&str] = &["platform/store-loss"];
+pub(super) const VERSION: &[&str] = &["platform/version"];
 pub(super) const TARIFF: &[&str] = &["platform/tariffs/{}"];
 
 /// The prefixes below [`ROOT`] that a controller reads when it is elected. Generations are not among
@@ -94,6 +95,8 @@ pub enum PlatformKey {
     StoreLoss,
     /// A net's tariff.
     Tariff(Net),
+    /// The backbone's version.
+    Version,
 }
 
 /// What an override applies to.
@@ -137,7 +140,7 @@ impl Target {
 /// A region sorts first, so of two overrides of a link the more specific one is applied last.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
-    /// `region:{region}`. That is no valid name of a node, so older controllers ignore its resources.
+    /// `region:{region}`. That is no valid name of a node.
     Region(Region),
     /// `{id}`.
     Node(NodeId),
@@ -258,6 +261,7 @@ impl Key {
                         parse_key(GENERATION_FLOOR, key).map(|()| PlatformKey::GenerationFloor)
                     })
                     .or_else(|| parse_key(STORE_LOSS, key).map(|()| PlatformKey::StoreLoss))
+                    .or_else(|| parse_key(VERSION, key).map(|()| PlatformKey::Version))
                     .or_else(|| parse_key(TARIFF, key).map(PlatformKey::Tariff))?,
             ),
             ["groups", "last"] => Key::LastGroup,
@@ -314,6 +318,7 @@ impl fmt::Display for Key {
                 PlatformKey::Prepared(id) => format_key(PREPARED, id),
                 PlatformKey::GenerationFloor => format_key(GENERATION_FLOOR, &()),
                 PlatformKey::StoreLoss => format_key(STORE_LOSS, &()),
+                PlatformKey::Version => format_key(VERSION, &()),
                 PlatformKey::Tariff(id) => format_key(TARIFF, id),
             }),
         }
@@ -362,6 +367,7 @@ mod tests {
             "/longspan/v1/platform/tenants/school/cdn",
             "/longspan/v1/platform/tenants/school/rooms/math.7/cdn",
             "/longspan/v1/platform/tariffs/leased",
+            "/longspan/v1/platform/version",
         ] {
             let key = Key::parse(text).unwrap_or_else(|| panic!("{text} is a key"));
             assert_eq!(key.to_string(), text);

@@ -36,6 +36,7 @@ pub mod resource;
 mod resource_views;
 mod rooms;
 mod store;
+pub mod version;
 
 /// [`Store`] during a change, with the parts that it reads.
 pub(crate) struct StoreMut<'a> {
@@ -119,6 +120,7 @@ pub(crate) struct DeliveryMut<'a> {
     pub groups: &'a Groups,
     pub overrides: &'a Overrides,
     pub policies: &'a Policies,
+    pub versions: &'a Versions,
     pub router: &'a mut Router,
 }
 
@@ -146,7 +148,7 @@ use longspan_routing::Router;
 use self::{
     claims::Claims, context::Context, delivery::Delivery, grace::Grace, groups::Groups,
     nodes::Nodes, overrides::Overrides, policies::Policies, rooms::Rooms, store::Store,
-    traces::Traces,
+    traces::Traces, version::Versions,
 };
 pub use self::{
     delivery::{computation::Computation, user_keys::Keys},
@@ -176,6 +178,7 @@ pub struct State {
     router: Router,
     delivery: Delivery,
     traces: Traces,
+    versions: Versions,
     sweep_due: Time,
 }
 
@@ -197,6 +200,7 @@ impl State {
             router,
             delivery: Delivery::default(),
             traces: Traces::default(),
+            versions: Versions::default(),
             sweep_due: Time::ZERO,
         }
     }

@@ -18,6 +18,7 @@ use longspan_topology::{
 use serde::{Deserialize, Serialize};
 
 use super::key::{GroupId, Key};
+pub use encodings::AllFeatures;
 use encodings::{generation, hex, hex_u64, optional_generation, role};
 use longspan_store::{Compare, LeaseId, Txn, Write};
 pub use policies::{Expiry, PathPolicy, Policy, PolicyClass, Scope};
@@ -47,7 +48,7 @@ pub struct Node {
     pub lon: f64,
     /// The addresses of its QUIC listener, best first.
     pub quic: Vec<String>,
-    /// The nets that it is on; empty: an older node.
+    /// The nets that it is on. Empty in a record of an early release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nets: Vec<NodeNet>,
     /// An edge's HTTP URL for users.
@@ -58,9 +59,9 @@ pub struct Node {
     pub admin: String,
     /// The program's version.
     pub version: String,
-    /// What it supports ([`longspan_proto::features`]).
-    #[serde(default)]
-    pub features: u64,
+    /// Only for release 0.9.0.
+    #[serde(skip_deserializing)]
+    pub features: AllFeatures,
     /// The relays an edge is attached to, best first.
     pub attached: Vec<NodeId>,
     /// Set for an edge that is confined to a tenant. Its other URLs are empty, so that no release lists it.
@@ -101,12 +102,19 @@ pub struct Controller {
     pub url: String,
     /// When it wrote this, Unix ms.
     pub seen_ms: u64,
-    /// What it supports ([`longspan_proto::features`]).
-    #[serde(default)]
-    pub features: u64,
+    /// Only for release 0.9.0.
+    #[serde(skip_deserializing)]
+    pub features: AllFeatures,
     /// Its version. Controllers of 0.1.0 wrote none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+}
+
+impl Controller {
+    /// The release that it runs.
+    pub fn release(&self) -> &str {
+        self.version.as_deref().unwrap_or("0.1.0")
+    }
 }
 
 /// `known/{id}`: a node that was here once.

@@ -1,7 +1,6 @@
 //! Stored resources as the operator API shows them.
 
 use longspan_api as api;
-use longspan_proto::wire::Role;
 use longspan_topology::policy::Mode;
 
 use super::resource::{self, OverrideKind};
@@ -24,7 +23,6 @@ impl From<&resource::Node> for api::NodeInfo {
             rtmp: node.rtmp.clone(),
             admin: node.admin.clone(),
             version: node.version.clone(),
-            lacks: longspan_proto::features::missing(node.features, node.role == Role::Relay),
             attached: node.attached.clone(),
             tenant_edge: node.tenant_edge.clone(),
         }

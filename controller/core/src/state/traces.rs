@@ -117,14 +117,9 @@ impl TracesMut<'_> {
         let room = self.rooms.get(name)?;
         let published = room.streams.iter().map(|(stream, published)| {
             let resource = &published.resource;
-            let class = self.policies.stream_class(
-                self.store,
-                self.nodes,
-                self.rooms,
-                self.groups,
-                name,
-                resource,
-            );
+            let class =
+                self.policies
+                    .stream_class(self.store, self.rooms, self.groups, name, resource);
             (stream.clone(), &resource.origin, resource.generation, class)
         });
         let leader = room

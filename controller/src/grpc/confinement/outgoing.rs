@@ -41,9 +41,9 @@ impl Outgoing {
             Message::Welcome(it) => Message::Welcome(it),
             Message::Pace(it) => Message::Pace(it),
             Message::Store(it) => Message::Store(it),
-            Message::Snapshot(snapshot) => {
-                Message::Snapshot(only!(Snapshot { revision, max_age_ms, is_whole } of snapshot))
-            }
+            Message::Snapshot(snapshot) => Message::Snapshot(
+                only!(Snapshot { revision, max_age_ms, is_whole, backbone_version } of snapshot),
+            ),
             Message::Directory(it) => {
                 self.visible.clear();
                 Message::Directory(self.directory(it))
@@ -87,7 +87,7 @@ impl Outgoing {
         all.revoked = (revoked.map(|it| only!(Revoked { node, accepted_key } of it))).collect();
         self.visible
             .extend(all.nodes.iter().map(|it| it.id.clone()));
-        only!(Directory { nodes, ticket_keys, revoked, controllers } of all)
+        only!(Directory { nodes, ticket_keys, revoked, controllers, backbone_version } of all)
     }
 
     fn change(&mut self, change: DirectoryChange) -> Option<DirectoryChange> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_proto::control::Role;
+use longspan_proto::control::{HeldStream, Join, Role};
 use longspan_tests::{eventually, within};
 use tonic::Code;
 
@@ -269,8 +269,21 @@ async fn another_controller_takes_over_all_records() {
     let ended = edge.until(|_| false).await.unwrap_err();
     assert_eq!(ended.code(), Code::Unavailable, "{ended}");
 
+    let again = Join {
+        node: Some(info),
+        session: edge.session,
+        streams: vec![HeldStream {
+            tenant: "default".into(),
+            room: "class".into(),
+            stream: "teacher".into(),
+            generation: claim.generation,
+            hls_base: claim.hls_base,
+            identity: "ann".into(),
+        }],
+        ..Join::default()
+    };
     let mut edge = loop {
-        match Node::join(&second.grpc, info.clone(), edge.session).await {
+        match Node::join_as(node::client(&second.grpc).await, again.clone()).await {
             Ok(edge) => break edge,
             Err(why) => assert_eq!(why.code(), Code::Unavailable, "{why}"),
         }

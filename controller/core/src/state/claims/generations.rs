@@ -101,11 +101,7 @@ impl ClaimsMut<'_> {
     fn next_issued(&self, claim: &Claim, last: Option<resource::Issued>) -> resource::Issued {
         let now_ms = self.cx.now.unix_ms;
         let mut next = self.store.next_issued(last, now_ms / 1_000);
-        let is_on = || {
-            !self.cx.limits.snapshot_max_age.is_zero()
-                && self.nodes.lacks_autonomy(self.cx).is_none()
-        };
-        if claim.proposal.is_some() || is_on() {
+        if claim.proposal.is_some() || !self.cx.limits.snapshot_max_age.is_zero() {
             next.generation = next.generation.next_at(now_ms, &claim.edge);
         }
         next

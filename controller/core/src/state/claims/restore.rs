@@ -71,8 +71,7 @@ impl ClaimsMut<'_> {
             ..Proposal::default()
         };
         // The claim was granted in memory, or is among the changes that the store has lost.
-        let is_lost = match self.nodes.has_autonomy(&resource.origin) && self.is_possible(&proposal)
-        {
+        let is_lost = match self.is_possible(&proposal) {
             true => exceeds(last),
             false => {
                 generation.era() < self.store.era().max(self.store.wanted_era())

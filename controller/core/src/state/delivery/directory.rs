@@ -9,7 +9,6 @@ use std::{
 use longspan_proto::{
     control::{self, to_node},
     directory::{Entry, Snapshot},
-    features::SUBSETS,
     ids::NodeId,
     wire::Role,
 };
@@ -107,6 +106,7 @@ impl DeliveryMut<'_> {
             revoked: self.nodes.membership().to_control(),
             controllers: self.nodes.membership().controllers(unix_ms),
             ticket_keys: self.delivery.ticket_keys(),
+            backbone_version: self.versions.record().version.to_wire(),
             ..control::Directory::default()
         };
         Arc::new(Snapshot::new(entries, rest))
@@ -152,8 +152,7 @@ impl DeliveryMut<'_> {
                 self.nodes.get(id).zip(self.delivery.recipients.get_mut(id))
             {
                 let pace = if node.is_relay() { of_relays } else { of_edges };
-                let is_changed = std::mem::replace(&mut recipient.pace, pace) != pace;
-                if is_changed && SUBSETS.is_in(node.info.features) {
+                if std::mem::replace(&mut recipient.pace, pace) != pace {
                     self.cx.push(conn, to_node::Message::Pace(pace.into()));
                 }
             }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{
     control::{self, Tenancy, to_node},
-    features::{CLASSROOM_STATE, Feature, SHARES},
     ids::NodeId,
 };
 
@@ -154,31 +153,18 @@ impl DeliveryMut<'_> {
         let tenants = self.policies.sharing_tenants().take(2);
         let tenants: Vec<_> = tenants.map(ToString::to_string).collect();
         let tenancy = Tenancy {
-            can_evict: !tenants.is_empty() && self.all_relays_have(SHARES),
-            has_classroom_state: self.all_relays_have(CLASSROOM_STATE),
+            can_evict: !tenants.is_empty(),
+            // Only `release_0_9` reads it.
+            has_classroom_state: true,
             tenants,
         };
         for (node, conn, recipient) in connected(&mut self.delivery.recipients, self.nodes) {
-            let is_due = SHARES.is_in(node.info.features)
-                && !node.is_tenant_edge()
-                && recipient.tenancy_sent != tenancy;
-            if is_due {
+            if !node.is_tenant_edge() && recipient.tenancy_sent != tenancy {
                 recipient.tenancy_sent = tenancy.clone();
                 self.cx
                     .push(conn, to_node::Message::Tenancy(tenancy.clone()));
             }
         }
-    }
-
-    /// Whether all relays have a feature, including members of groups that are down.
-    fn all_relays_have(&self, feature: Feature) -> bool {
-        let older = self.nodes.membership().known();
-        let older = older.filter(|(_, known)| !feature.is_in(known.info.features));
-        let older: BTreeSet<&NodeId> = older.map(|(id, _)| id).collect();
-        let mut members = self.groups.resources().flat_map(|(_, group)| group.all());
-        let mut relays = self.nodes.relays();
-        relays.all(|relay| feature.is_in(relay.info.features))
-            && members.all(|member| !older.contains(&member.node))
     }
 }
 

@@ -204,7 +204,7 @@ impl DeliveryMut<'_> {
         let room = self.rooms.get(name)?;
         let terms = self
             .policies
-            .room_terms(self.store, self.nodes, self.rooms, self.groups, name);
+            .room_terms(self.store, self.rooms, self.groups, name);
         let streams = room.streams.iter().map(|(stream, published)| {
             let resource = &published.resource;
             control::StreamState {

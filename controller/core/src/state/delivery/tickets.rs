@@ -56,15 +56,11 @@ impl DeliveryMut<'_> {
             return;
         };
         let id = id.clone();
-        let current =
-            self.policies
-                .room_terms(self.store, self.nodes, self.rooms, self.groups, name);
+        let current = self
+            .policies
+            .room_terms(self.store, self.rooms, self.groups, name);
         let streams = room.streams.values().map(|it| current.of(&it.resource));
         let mut wanted: Vec<Terms> = streams.collect();
-        // Edges of older releases call with the default terms.
-        if !current.media.binds_all {
-            wanted.insert(0, Terms::default());
-        }
         wanted.extend([current.media, current.messages]);
         // Tickets of an earlier version of the policy are not renewed.
         let given = self

@@ -2,9 +2,9 @@
 
 use longspan_proto::{
     control::{Keyring, UserKey, UserKeys, to_node},
-    features::ROOM_CONTROL,
     ids::NodeId,
     text::hex,
+    version,
 };
 use serde::Deserialize;
 
@@ -14,19 +14,19 @@ use crate::state::{DeliveryMut, key::Key, nodes::Node, store::Store};
 /// All keys in the store.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Keys {
-    /// The tenants' keys, for all edges that enforce a binding.
+    /// The tenants' keys, for all edges.
     pub keyring: Keyring,
     /// The keys from controllers' files, which sign for any tenant. Only for edges that joined by a token: the others
     /// have files of their own.
     pub unbound: Vec<UserKey>,
-    /// The same as a file, which older edges understand too. None if no controller has a file.
+    /// The same as a file, only for edges of `release_0_9`: they accept the keys in their copy of it until it is replaced.
+    /// None if no controller has a file.
     pub file: Option<UserKeys>,
 }
 
 impl Delivery {
     pub fn keyring(&self, store: &Store, node: &Node) -> Option<Keyring> {
-        let keys = self.user_keys.as_ref();
-        let keys = keys.filter(|_| ROOM_CONTROL.is_in(node.info.features))?;
+        let keys = self.user_keys.as_ref()?;
         let mut keyring = keys.keyring.clone();
         if is_member(store, node) {
             keyring.keys.extend_from_slice(&keys.unbound);
@@ -68,7 +68,8 @@ impl DeliveryMut<'_> {
             .user_keys
             .as_ref()
             .and_then(|keys| keys.file.clone());
-        let file = file.filter(|_| is_member(self.store, node));
+        let keeps_file = !version::CURRENT.is_reached_by(&node.info.version);
+        let file = file.filter(|_| keeps_file && is_member(self.store, node));
         let keyring = self
             .delivery
             .keyring(self.store, node)

@@ -101,6 +101,7 @@ impl State {
             groups: &self.groups,
             overrides: &self.overrides,
             policies: &self.policies,
+            versions: &self.versions,
             router: &mut self.router,
         }
     }

@@ -12,16 +12,41 @@ use crate::state::{
 };
 
 impl State {
-    /// Lets a node in, unless it is revoked or another process answers under its name.
+    /// Lets a node in, unless it is too old, is revoked, or another process answers under its name.
     pub(crate) fn join(&mut self, conn: Conn, join: Join, fresh: LeaseId) {
-        if let Some(join) = self.nodes_mut().admit(conn, join, fresh) {
+        if self.admit_release(conn, &join.node)
+            && let Some(join) = self.nodes_mut().admit(conn, join, fresh)
+        {
             self.joined(conn, join, fresh);
         }
     }
 
+    /// Returns whether the backbone's version allows the node's release. Otherwise it closes the connection.
+    fn admit_release(&mut self, conn: Conn, node: &resource::Node) -> bool {
+        let Err(why) = self.versions.admit(node) else {
+            return true;
+        };
+        self.cx.output(Output::Close(conn, why.into()));
+        false
+    }
+
+    /// Sends the new version to all nodes, and expels an older one that has joined while it was being stored.
+    pub(super) fn version_raised(&mut self) {
+        let nodes = self.nodes.values();
+        let connected = nodes.filter_map(|node| Some((node.conn?, node.info.clone())));
+        for (conn, node) in Vec::from_iter(connected) {
+            if !self.admit_release(conn, &node) {
+                self.disconnected(conn);
+            }
+        }
+        self.delivery_mut().directory_changed();
+    }
+
     /// The earlier process of a name is gone: whoever waits for that takes its place.
     pub(crate) fn admit_newcomer(&mut self, id: &NodeId) {
-        if let Some(newcomer) = self.nodes.take_newcomer(id) {
+        if let Some(newcomer) = self.nodes.take_newcomer(id)
+            && self.admit_release(newcomer.conn, &newcomer.join.node)
+        {
             self.joined(newcomer.conn, newcomer.join, newcomer.fresh);
         }
     }

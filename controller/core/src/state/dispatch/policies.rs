@@ -122,6 +122,13 @@ impl State {
             // Read from the mirror when a stream is claimed.
             PlatformKey::GenerationFloor => {}
             PlatformKey::StoreLoss => self.loss_stored(value.and_then(decode)),
+            PlatformKey::Version => {
+                if let Some(record) = value.and_then(decode)
+                    && self.versions.stored(record)
+                {
+                    self.version_raised();
+                }
+            }
             PlatformKey::Tariff(net) => {
                 if self.overrides.tariff_stored(net, value.and_then(decode)) {
                     self.overrides_changed();

@@ -38,9 +38,7 @@ impl State {
         let room = &self.rooms[&name];
         let (has_sessions, is_prepared) = (room.has_sessions(), room.is_prepared);
         if is_new {
-            if self.nodes.has_autonomy(id) {
-                self.rooms_mut().note_countries(&name, id);
-            }
+            self.rooms_mut().note_countries(&name, id);
             self.sync(id);
             self.place_room(&name);
         }
@@ -170,7 +168,7 @@ impl State {
         let id = &join.node.id;
         let is_first = self.nodes.get(id).is_some_and(|node| node.disk.is_none());
         let names_all = join.node.tenant_edge.is_none() && join.streams.len() < MAX_STREAMS;
-        if !is_first || !names_all || !self.nodes.has_autonomy(id) {
+        if !is_first || !names_all {
             return;
         }
         let held = BTreeSet::from_iter(join.streams.iter().map(|held| (&held.room, &held.stream)));
@@ -192,9 +190,7 @@ impl State {
             return;
         };
         // An earlier leader may have granted it in memory, in place of the stored one.
-        if self.nodes.has_autonomy(id) {
-            self.claims_mut().delete_stream_resource(&room, &stream);
-        }
+        self.claims_mut().delete_stream_resource(&room, &stream);
         // Written with the node's resources, unless a later generation was granted.
         let published = PublishedStream { resource, session };
         let changed = self.rooms_mut().set_stream(&room, &stream, published);

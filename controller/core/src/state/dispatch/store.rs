@@ -31,6 +31,9 @@ impl State {
         self.abandon_calls();
         self.delivery.snapshots.mark_all(&self.cx);
         let before = self.store_mut().replace_mirror(&snapshot, has_lost);
+        if is_first {
+            self.versions.first_read(&self.store);
+        }
         self.nodes_mut().read_membership();
         self.delivery_mut().drop_doubtful_keys();
         self.overrides_mut().read_all();
@@ -232,7 +235,10 @@ impl State {
                 self.nodes.controller_stored(id, None);
                 self.delivery_mut().directory_changed();
             }
-            Key::Known(id) => self.nodes.known_deleted(id),
+            Key::Known(id) => {
+                self.versions.forget(&id);
+                self.nodes.known_deleted(id);
+            }
             Key::Revoked(id) => self.revocation_stored(id, None),
             Key::Override(target) => self.override_stored(target, None),
             Key::Policy(name) => self.policy_stored(name, None),
@@ -243,7 +249,10 @@ impl State {
                     self.router.remove_class(self.cx.now.time, number);
                 }
             }
-            Key::Member(id) => self.nodes.member_stored(id, None),
+            Key::Member(id) => {
+                self.versions.forget(&id);
+                self.nodes.member_stored(id, None);
+            }
             Key::Room(_) | Key::Generation(..) | Key::LastGroup | Key::Election => {}
         }
     }

@@ -257,6 +257,9 @@ pub enum CloseReason {
     /// The node knows more than this controller, whose election may have ended.
     #[error("the node has seen a later leader, and this controller cannot confirm its election")]
     Outdated,
+    /// The node's release is older than the backbone's version.
+    #[error(transparent)]
+    TooOld(#[from] longspan_proto::version::Error),
     /// The node's certificate is revoked.
     #[error("{node} is revoked: {reason}")]
     Revoked {

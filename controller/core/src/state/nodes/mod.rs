@@ -1,6 +1,5 @@
 //! Nodes that have a session or a lease, and what they report.
 
-pub(super) mod features;
 pub(super) mod membership;
 mod name_conflicts;
 mod scopes;
@@ -19,6 +18,7 @@ use longspan_proto::{
     directory::Entry,
     ids::{Net, NodeId, Region, RoomName},
     pace::Pace,
+    release_0_9,
     time::Time,
     wire::Role,
 };
@@ -364,7 +364,7 @@ pub(crate) fn node_to_control(info: &resource::Node, attached: &[NodeId]) -> con
         rtmp_url: info.rtmp.clone(),
         admin_url: info.admin.clone(),
         version: info.version.clone(),
-        features: info.features,
+        features: release_0_9::NODE_FEATURES,
         attached: attached.iter().map(ToString::to_string).collect(),
         tenant_edge: info.tenant_edge.clone().map(|it| control::TenantEdge {
             tenant: it.tenant,

@@ -40,7 +40,6 @@ impl Policies {
             .filter(|_| !request.reset);
         let paths = before.and_then(|it| it.paths.clone());
         let paths = new_path_policy(
-            cx,
             nodes,
             overrides,
             router,
@@ -52,7 +51,7 @@ impl Policies {
             .as_ref()
             .and_then(|it| self.class_write_condition(store, router, it.number));
         let policy = Policy {
-            is_locked: new_lock(cx, nodes, request.paths.lock, before, paths.as_ref())?,
+            is_locked: new_lock(request.paths.lock, before, paths.as_ref())?,
             expiry: None,
             // Above the versions of all rooms' own policies, which were committed since theirs were chosen.
             version: Generation(store.wire_revision()),

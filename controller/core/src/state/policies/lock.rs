@@ -9,8 +9,6 @@ use longspan_proto::ids::Tenant;
 use super::Policies;
 use crate::state::{
     PolicyRequest, RequestError,
-    context::Context,
-    nodes::Nodes,
     resource::{PathPolicy, Policy, Scope},
 };
 
@@ -27,8 +25,6 @@ impl Policies {
     /// Refuses a request that would widen a locked residency to `paths`. Returns whether the new policy is locked.
     pub(super) fn check_room_lock(
         &self,
-        cx: &Context,
-        nodes: &Nodes,
         request: &PolicyRequest,
         before: Option<&Policy>,
         paths: Option<&PathPolicy>,
@@ -43,7 +39,7 @@ impl Policies {
             ));
         }
         let is_reset = request.retention.is_none();
-        let is_locked = !is_reset && new_lock(cx, nodes, request.paths.lock, before, paths)?;
+        let is_locked = !is_reset && new_lock(request.paths.lock, before, paths)?;
         let change = &request.paths;
         let is_changed = change.residency.is_some() || change.scope.is_some();
         match self.locked_default(&request.room.tenant) {
@@ -66,15 +62,10 @@ impl Policies {
 
 /// Whether a policy that gets these paths is locked. `requested`: none keeps the lock that it had `before`.
 pub(super) fn new_lock(
-    cx: &Context,
-    nodes: &Nodes,
     requested: Option<bool>,
     before: Option<&Policy>,
     paths: Option<&PathPolicy>,
 ) -> Result<bool, RequestError> {
-    if requested == Some(true) {
-        nodes.check_scheduling(cx, "locked residencies")?;
-    }
     let is_locked = requested.unwrap_or(before.is_some_and(|before| before.is_locked));
     if is_locked && bounds(paths).0.is_empty() {
         let why = "a lock requires a residency; set countries, or unlock it";

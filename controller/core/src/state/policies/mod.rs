@@ -192,14 +192,7 @@ impl PoliciesMut<'_> {
             let group = self.rooms.get(*name).and_then(|room| room.group);
             let state = || {
                 self.policies
-                    .view(
-                        self.cx,
-                        self.nodes,
-                        self.rooms,
-                        self.groups,
-                        self.overrides,
-                        name,
-                    )
+                    .view(self.nodes, self.rooms, self.groups, self.overrides, name)
                     .map(|view| view.state)
             };
             let is_done = || matches!(state(), Ok(PolicyState::InEffect | PolicyState::NotOpen));
@@ -287,7 +280,7 @@ impl PoliciesMut<'_> {
                 keep: Some(to_control(policy.retention)),
                 ticket: self
                     .policies
-                    .room_terms(self.store, self.nodes, self.rooms, self.groups, name)
+                    .room_terms(self.store, self.rooms, self.groups, name)
                     .messages
                     .ticket(),
             };

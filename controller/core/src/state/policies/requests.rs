@@ -45,7 +45,6 @@ impl Policies {
                     false => {
                         let before = self.path_policy_of(&request.room);
                         new_path_policy(
-                            cx,
                             nodes,
                             overrides,
                             router,
@@ -61,10 +60,10 @@ impl Policies {
         if let Some(paths) = &paths {
             self.check_class_share(router, &request.room.tenant, paths)?;
         }
-        let is_locked = self.check_room_lock(cx, nodes, request, before, paths.as_ref())?;
+        let is_locked = self.check_room_lock(request, before, paths.as_ref())?;
         Ok(resource::Policy {
             version: self.next_policy_version(store, &request.room),
-            expiry: policy_expiry(cx, nodes, request, before).filter(|_| !is_locked),
+            expiry: policy_expiry(request, before).filter(|_| !is_locked),
             is_locked,
             retention,
             paths,
@@ -150,16 +149,10 @@ impl PoliciesMut<'_> {
 }
 
 /// Only a policy that has always come with its room's creation expires.
-fn policy_expiry(
-    cx: &Context,
-    nodes: &Nodes,
-    request: &PolicyRequest,
-    before: Option<&resource::Policy>,
-) -> Option<Expiry> {
+fn policy_expiry(request: &PolicyRequest, before: Option<&resource::Policy>) -> Option<Expiry> {
     let retention = request.retention.filter(|_| request.is_with_room)?;
     let Some(before) = before else {
-        // An older controller would not keep the residency in the room's recordings.
-        return nodes.lacks_scheduling(cx).is_none().then(Expiry::default);
+        return Some(Expiry::default());
     };
     let expiry = before.expiry?;
     let (countries, scope) = bounds(before.paths.as_ref());
@@ -194,7 +187,6 @@ pub(super) fn check_residency(
 }
 
 pub(super) fn new_path_policy(
-    cx: &Context,
     nodes: &Nodes,
     overrides: &Overrides,
     router: &Router,
@@ -216,7 +208,7 @@ pub(super) fn new_path_policy(
     let kept = Some(was).filter(|_| !class.residency.is_empty());
     let scope = change.scope.or(kept).unwrap_or_default();
     if scope == Scope::All && (change.scope.is_some() || change.residency.is_some()) {
-        check_scope_all(cx, nodes, overrides, &class.residency, force)?;
+        check_scope_all(nodes, overrides, &class.residency, force)?;
     }
     let number = class_number(router, &class)?;
     Ok((number > 0).then_some(PathPolicy {

@@ -8,13 +8,8 @@ use super::Policies;
 use crate::{
     placement::MEMBERS,
     state::{
-        PoliciesMut, RequestError,
-        context::{Context, schedule},
-        groups::Groups,
-        nodes::Nodes,
-        overrides::Overrides,
-        resource::Scope,
-        rooms::Rooms,
+        PoliciesMut, RequestError, context::schedule, groups::Groups, nodes::Nodes,
+        overrides::Overrides, resource::Scope, rooms::Rooms,
     },
 };
 
@@ -35,7 +30,6 @@ impl Policies {
     /// Why a room's scope `all` is not in effect yet.
     pub(super) fn scope_pending(
         &self,
-        cx: &Context,
         nodes: &Nodes,
         rooms: &Rooms,
         groups: &Groups,
@@ -44,7 +38,7 @@ impl Policies {
     ) -> Option<String> {
         let countries = self.allowed_countries(name)?;
         if groups.is_log_within(rooms, name, &countries) {
-            return nodes.lacks_residency(cx);
+            return None;
         }
         let room = rooms.get(name)?;
         let failed = room.last_move.as_ref().and_then(|it| it.failed.as_ref());
@@ -98,7 +92,6 @@ impl PoliciesMut<'_> {
 
 /// Whether the backbone can keep a room within these countries.
 pub(super) fn check_scope_all(
-    cx: &Context,
     nodes: &Nodes,
     overrides: &Overrides,
     countries: &BTreeSet<String>,
@@ -107,9 +100,6 @@ pub(super) fn check_scope_all(
     let refused = |why: String| Err(RequestError::Refused(why));
     if countries.is_empty() {
         return refused("the residency scope all requires a residency".into());
-    }
-    if let Some(why) = nodes.lacks_residency(cx) {
-        return refused(why);
     }
     let inside = || (nodes.values()).filter(|it| countries.contains(&it.info.country));
     let relays = inside()

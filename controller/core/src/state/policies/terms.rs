@@ -11,13 +11,12 @@ use super::Policies;
 use crate::state::{
     groups::Groups,
     key::{Key, PlatformKey},
-    nodes::Nodes,
     resource::{self, PathPolicy, Scope},
     rooms::Rooms,
     store::Store,
 };
 
-/// The terms of a room's current policy; the default ones if it does not apply to running tracks.
+/// The terms of a room's current policy; the default ones if it has none.
 #[derive(Debug, Default)]
 pub(crate) struct RoomTerms {
     pub media: Terms,
@@ -40,33 +39,15 @@ impl Policies {
     pub fn room_terms(
         &self,
         store: &Store,
-        nodes: &Nodes,
         rooms: &Rooms,
         groups: &Groups,
         name: &RoomName,
-    ) -> RoomTerms {
-        self.terms_given(store, rooms, groups, name, || {
-            nodes.node_without_residency().is_some()
-        })
-    }
-
-    /// The same for many rooms, without a search of all nodes for each.
-    pub fn terms_given(
-        &self,
-        store: &Store,
-        rooms: &Rooms,
-        groups: &Groups,
-        name: &RoomName,
-        lacks_residency: impl FnOnce() -> bool,
     ) -> RoomTerms {
         let Some(policy) = self.policy_of(name) else {
             return RoomTerms::default();
         };
         let paths = policy.paths.as_ref();
         let binds_all = paths.is_some_and(|paths| paths.scope == Scope::All);
-        if !binds_all && lacks_residency() {
-            return RoomTerms::default();
-        }
         let even = self.policy_revision(store, name) << 1;
         let media = Terms {
             version: even | 1,
@@ -109,13 +90,12 @@ impl Policies {
     pub fn stream_class(
         &self,
         store: &Store,
-        nodes: &Nodes,
         rooms: &Rooms,
         groups: &Groups,
         room: &RoomName,
         stream: &resource::Stream,
     ) -> u8 {
-        self.room_terms(store, nodes, rooms, groups, room)
+        self.room_terms(store, rooms, groups, room)
             .of(stream)
             .policy
     }

@@ -5,15 +5,13 @@ use longspan_proto::ids::RoomName;
 
 use super::Policies;
 use crate::state::{
-    RequestError, context::Context, groups::Groups, nodes::Nodes, overrides::Overrides,
-    rooms::Rooms,
+    RequestError, groups::Groups, nodes::Nodes, overrides::Overrides, rooms::Rooms,
 };
 
 impl Policies {
     /// A room's policy, and what is in effect.
     pub fn view(
         &self,
-        cx: &Context,
         nodes: &Nodes,
         rooms: &Rooms,
         groups: &Groups,
@@ -77,14 +75,14 @@ impl Policies {
                 let why = match leader {
                     None => "the room's group currently has no leader".to_owned(),
                     Some((_, node)) => format!(
-                        "{}, the leader of the room's group, does not report policies; it may run an older version",
+                        "{}, the leader of the room's group, has not reported its limits yet",
                         node.info.id
                     ),
                 };
                 (PolicyState::Pending, Some(why))
             }
         };
-        let (state, why) = match self.scope_pending(cx, nodes, rooms, groups, overrides, name) {
+        let (state, why) = match self.scope_pending(nodes, rooms, groups, overrides, name) {
             Some(why) => (PolicyState::Pending, Some(why)),
             None => (state, why),
         };

@@ -6,7 +6,6 @@ use std::{
 };
 
 use longspan_proto::{
-    features::CAPACITY,
     ids::{NodeId, RoomName},
     wire::Role,
 };
@@ -18,13 +17,7 @@ use crate::{
         forecast::{DEFAULT_DURATION_MS, Region, is_awaited},
         redundancy::{self, Backbone, Class, Group, Link},
     },
-    state::{
-        RequestError, State,
-        nodes::{Node, features::refuse_older},
-        policies::controls::resource::Control,
-        resource,
-        rooms::Room,
-    },
+    state::{State, nodes::Node, policies::controls::resource::Control, resource, rooms::Room},
 };
 
 /// The size of a scheduled class that states none.
@@ -33,12 +26,6 @@ const DEFAULT_PARTICIPANTS: u32 = 30;
 const RELAY_PERCENT: u64 = 90;
 /// How long an edge behind a partition is taken to be running.
 const UNREACHABLE_MS: u64 = 24 * 3_600_000;
-
-/// Refuses an expected size while a controller would drop it.
-pub fn check_expected(state: &State) -> Result<(), RequestError> {
-    let older = state.nodes.controller_without(&state.cx, CAPACITY);
-    refuse_older(older.as_ref(), "expected sizes")
-}
 
 /// The regions of all listed nodes.
 pub fn known_regions(state: &State) -> BTreeSet<String> {

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{Group, GroupMember, GroupState, MemberRole, MemberStatus, NodeGroup};
-use longspan_proto::{
-    features::EVENTS,
-    ids::{Generation, NodeId, RoomName},
-};
+use longspan_proto::ids::{Generation, NodeId, RoomName};
 
 use crate::{
     placement::{LeaderReport, MEMBERS, MemberState},
@@ -164,17 +161,9 @@ pub(super) fn group_memberships(state: &State) -> BTreeMap<&NodeId, Vec<NodeGrou
     memberships
 }
 
-/// The placement groups that may have journals: all but those that a relay of an older release leads.
-pub fn groups_with_journals(state: &State) -> Vec<GroupId> {
-    let mut groups = state.groups.ids();
-    groups.retain(|group| {
-        let leader = state
-            .groups
-            .leader(&state.nodes, *group)
-            .and_then(|it| state.nodes.get(it.0));
-        leader.is_none_or(|it| EVENTS.is_in(it.info.features))
-    });
-    groups
+/// All placement groups.
+pub fn group_ids(state: &State) -> Vec<GroupId> {
+    state.groups.ids()
 }
 
 /// The placement group that has a room's log.

@@ -9,8 +9,8 @@ use longspan_proto::{
 
 use super::policies::{new_policy, plan_default_policy};
 use crate::state::{
-    DefaultPolicyRequest, PolicyRequest, RequestError, State, nodes::features::refuse_older,
-    policies::defaults::combine, resource::Policy,
+    DefaultPolicyRequest, PolicyRequest, RequestError, State, policies::defaults::combine,
+    resource::Policy,
 };
 
 /// A room's home region: its own, or its tenant's.
@@ -71,10 +71,6 @@ pub fn check_tenant_home(
 
 /// Relays that are down count, so that rooms can be created while their home is cut off.
 fn check_home(state: &State, home: &Region, policy: Option<Policy>) -> Result<(), RequestError> {
-    refuse_older(
-        state.nodes.lacks_autonomy(&state.cx).as_ref(),
-        "home regions",
-    )?;
     let known = state
         .nodes
         .membership()

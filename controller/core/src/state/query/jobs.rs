@@ -4,18 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::Transcoding;
 use longspan_proto::{
-    features::{CAPACITY, Feature, RECORDING, RECORDING_PACKS, SLIDES, TRANSCODING},
     ids::{BootId, Generation, NodeId, Region, RoomName, Stream},
     wire::Role,
 };
 
-use crate::state::{
-    Conn, RequestError, State,
-    nodes::{Node, features::refuse_older},
-    policies::cdns::Cdn,
-};
+use crate::state::{Conn, State, nodes::Node, policies::cdns::Cdn};
 
-/// An edge that understands jobs.
+/// An edge that can run jobs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobEdge {
     /// Its name.
@@ -34,8 +29,6 @@ pub struct JobEdge {
     pub is_free: bool,
     /// It joined with an ephemeral token, so its disk may not outlast its process.
     pub is_ephemeral: bool,
-    /// The features that it announces.
-    pub features: u64,
 }
 
 /// The publisher of a stream.
@@ -80,8 +73,6 @@ pub struct RoomActivity {
     pub origins: BTreeSet<NodeId>,
     /// The edges that serve it.
     pub edges: BTreeSet<NodeId>,
-    /// Those of them that cannot tell users of a recording.
-    pub older_edges: Vec<NodeId>,
     /// The recording that users are told of.
     pub announced: Option<String>,
     /// Its CDN.
@@ -99,7 +90,7 @@ impl RoomActivity {
     }
 }
 
-/// The edges that understand jobs, without those of tenants.
+/// All edges but those of tenants.
 pub fn job_edges(state: &State) -> Vec<JobEdge> {
     let nodes = &state.nodes;
     let edges = job_nodes(state).map(|edge| JobEdge {
@@ -108,7 +99,6 @@ pub fn job_edges(state: &State) -> Vec<JobEdge> {
         country: edge.info.country.clone(),
         http: edge.info.http.clone(),
         conn: edge.conn,
-        features: edge.info.features,
         boot: edge.info.boot,
         is_ephemeral: nodes.membership().is_ephemeral(&edge.info.id),
         is_free: state.overrides.node(&edge.info.id).is_none()
@@ -134,46 +124,7 @@ pub fn job_processes(state: &State) -> impl Iterator<Item = (&NodeId, BootId)> {
 
 fn job_nodes(state: &State) -> impl Iterator<Item = &Node> {
     let edges = state.nodes.values().filter(|node| !node.is_tenant_edge());
-    edges.filter(|node| !node.is_relay() && RECORDING.is_in(node.info.features))
-}
-
-/// A controller or edge that does not know recordings of format 2, nor what came with them.
-pub fn node_without_packs(state: &State) -> Option<NodeId> {
-    job_node_without(state, RECORDING_PACKS)
-}
-
-/// A controller, or an edge that takes jobs, that lacks a feature.
-pub fn job_node_without(state: &State, feature: Feature) -> Option<NodeId> {
-    let edges = state
-        .nodes
-        .values()
-        .filter(|node| !node.is_relay() && !node.is_tenant_edge());
-    let edge = edges
-        .map(|node| &node.info)
-        .find(|info| !feature.is_in(info.features));
-    (edge.map(|info| info.id.clone()))
-        .or_else(|| state.nodes.controller_without(&state.cx, feature))
-}
-
-/// Refuses settings of transcoding while a controller would drop them.
-pub fn check_transcoding(state: &State) -> Result<(), RequestError> {
-    let older = state.nodes.controller_without(&state.cx, TRANSCODING);
-    refuse_older(older.as_ref(), "transcoding")
-}
-
-/// Refuses `what` while a node or controller lacks the feature `slides`. A tenant's edge holds back only its own users.
-pub fn check_slides(state: &State, what: &str) -> Result<(), RequestError> {
-    let mut nodes = state.nodes.values().filter(|node| !node.is_tenant_edge());
-    let node = nodes.find(|node| !SLIDES.is_in(node.info.features));
-    let older = (node.map(|node| node.info.id.clone()))
-        .or_else(|| state.nodes.controller_without(&state.cx, SLIDES));
-    refuse_older(older.as_ref(), what)
-}
-
-/// Refuses a quota of exports while a controller would drop it.
-pub fn check_export_quota(state: &State) -> Result<(), RequestError> {
-    let older = state.nodes.controller_without(&state.cx, CAPACITY);
-    refuse_older(older.as_ref(), "a quota of exports")
+    edges.filter(|node| !node.is_relay())
 }
 
 /// The rooms that have a stream.
@@ -195,12 +146,6 @@ pub fn room_activity(state: &State, name: &RoomName) -> RoomActivity {
     let (room, control) = (state.rooms.get(name), state.policies.control(name));
     let streams = || room.into_iter().flat_map(|it| it.streams.values());
     let edges = || room.into_iter().flat_map(|it| &it.edges);
-    let is_older = |id: &&NodeId| {
-        state
-            .nodes
-            .get(*id)
-            .is_some_and(|it| !RECORDING.is_in(it.info.features))
-    };
     let paths = state.policies.path_policy_of(name).into_iter();
     RoomActivity {
         exists: room.is_some() || control.is_some_and(|it| it.is_created()),
@@ -228,11 +173,6 @@ pub fn room_activity(state: &State, name: &RoomName) -> RoomActivity {
             .collect(),
         origins: streams().map(|it| it.resource.origin.clone()).collect(),
         edges: edges().map(|(id, _)| id.clone()).collect(),
-        older_edges: edges()
-            .map(|(id, _)| id)
-            .filter(is_older)
-            .cloned()
-            .collect(),
         announced: control.and_then(|it| it.recording.clone()),
         cdn: state.policies.cdn_setting_of(name).cloned(),
         transcoding: control

@@ -20,9 +20,10 @@ mod relay_drain;
 mod rooms;
 mod routes;
 mod tenant_edges;
+mod version;
 
 pub use self::{
     agents::*, capacity::*, catch_up::*, edge_drain::*, erasures::*, groups::*, homes::*,
     impact::*, jobs::*, limits::*, nodes::*, policies::*, policy_removal::*, preview::*,
-    recovery::*, relay_drain::*, rooms::*, routes::*, tenant_edges::*,
+    recovery::*, relay_drain::*, rooms::*, routes::*, tenant_edges::*, version::*,
 };

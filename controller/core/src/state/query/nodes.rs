@@ -9,7 +9,6 @@ use longspan_api::{self as api, ClientCounts, EdgeLoad, MemberRole, NodeState, P
 use longspan_proto::{
     control::{self, Keyring},
     directory::Snapshot,
-    features::{Feature, ROOM_CONTROL, STEERING},
     ids::{NodeId, Region, RoomName},
     wire::Role,
 };
@@ -242,7 +241,7 @@ pub fn relays_for_nodes(state: &State) -> Vec<control::Node> {
 /// The edges that have a session and report their load.
 pub fn edge_loads(state: &State) -> Vec<LoadedEdge> {
     let edges = state.nodes.values();
-    let edges = edges.filter(|node| !node.is_relay() && STEERING.is_in(node.info.features));
+    let edges = edges.filter(|node| !node.is_relay());
     let loads = edges.filter_map(|edge| {
         Some(LoadedEdge {
             id: edge.info.id.clone(),
@@ -261,12 +260,8 @@ pub fn node_of(state: &State, conn: Conn) -> Option<&NodeId> {
 
 /// The connection over which a node can be queried, or why there is none.
 pub fn conn_for_queries(state: &State, id: &NodeId) -> Result<Conn, &'static str> {
-    match state.nodes.get(id) {
-        Some(node) if !ROOM_CONTROL.is_in(node.info.features) => Err("it runs an older release"),
-        node => node
-            .and_then(|it| it.conn)
-            .ok_or("it has no session with the controller"),
-    }
+    let conn = state.nodes.conn_of(id);
+    conn.ok_or("it has no session with the controller")
 }
 
 fn edge_in_session<'a>(state: &'a State, id: &NodeId, session: LeaseId) -> Option<&'a Node> {
@@ -337,28 +332,6 @@ pub fn keyring_of(state: &State, edge: &NodeId, session: LeaseId) -> Option<Keyr
         .keyring(&state.store, edge_in_session(state, edge, session)?)
 }
 
-/// The edges that do not get tenants' keys.
-pub fn older_edges(state: &State) -> Vec<String> {
-    let edges = state.nodes.values().filter(|node| !node.is_relay());
-    let older = edges.filter(|node| !ROOM_CONTROL.is_in(node.info.features));
-    older.map(|node| node.info.id.to_string()).collect()
-}
-
-/// A controller that would ignore this feature if it became the leader.
-pub fn controller_without(state: &State, feature: Feature) -> Option<NodeId> {
-    state.nodes.controller_without(&state.cx, feature)
-}
-
-/// Names a node or controller that lacks start times, prepared rooms and locked or expiring policies.
-pub fn lacks_scheduling(state: &State) -> Option<&NodeId> {
-    state.nodes.lacks_scheduling(&state.cx)
-}
-
-/// Refuses `what` while a node or controller would ignore it.
-pub fn check_scheduling(state: &State, what: &str) -> Result<(), RequestError> {
-    state.nodes.check_scheduling(&state.cx, what)
-}
-
 /// All edges with a session or a lease.
 pub fn edges(state: &State) -> Vec<NodeId> {
     state.nodes.edges()
@@ -377,16 +350,6 @@ pub fn no_node(state: &State, id: &str) -> RequestError {
 /// Whether a node has a session.
 pub fn is_connected(state: &State, node: &NodeId) -> bool {
     state.nodes.is_connected(node)
-}
-
-/// Names a node or controller that cannot start classes without a controller.
-pub fn lacks_autonomy(state: &State) -> Option<NodeId> {
-    state.nodes.lacks_autonomy(&state.cx)
-}
-
-/// Whether all nodes and controllers have this feature.
-pub fn all_have(state: &State, feature: Feature) -> bool {
-    state.nodes.lacks(&state.cx, feature).is_none()
 }
 
 /// How often the settings in snapshots have changed during this term.

@@ -85,8 +85,7 @@ pub fn log_replicas(state: &State, room: &RoomName) -> Vec<NodeId> {
 
 /// The number of the policy class whose paths a stream's tracks take.
 pub(super) fn stream_class(state: &State, room: &RoomName, stream: &resource::Stream) -> u8 {
-    let (store, nodes, policies) = (&state.store, &state.nodes, &state.policies);
-    policies.stream_class(store, nodes, &state.rooms, &state.groups, room, stream)
+    (state.policies).stream_class(&state.store, &state.rooms, &state.groups, room, stream)
 }
 
 /// The policies of all rooms of a tenant, or of all tenants.
@@ -106,10 +105,10 @@ pub fn requested_policy(state: &State, name: &RoomName) -> Option<RequestedPolic
 
 /// A room's policy, and what is in effect.
 pub fn view_policy(state: &State, name: &RoomName) -> Result<RoomPolicy, RequestError> {
-    let (cx, nodes, rooms) = (&state.cx, &state.nodes, &state.rooms);
+    let (nodes, rooms) = (&state.nodes, &state.rooms);
     state
         .policies
-        .view(cx, nodes, rooms, &state.groups, &state.overrides, name)
+        .view(nodes, rooms, &state.groups, &state.overrides, name)
 }
 
 /// The policy that a request results in.

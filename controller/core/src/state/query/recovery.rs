@@ -4,7 +4,6 @@
 //! fences the lost members. The usual repair then adds two more.
 
 use longspan_api::GroupRecovery;
-use longspan_proto::features::SAFEGUARDS;
 
 use super::nodes::view_partition;
 use crate::{
@@ -46,11 +45,6 @@ pub fn plan_recovery(state: &State, id: GroupId) -> Result<(GroupRecovery, Group
     }
     let survivor = alive.into_iter().max_by_key(|member| applied(member));
     let (node, disk) = match survivor {
-        Some(Member { node, .. }) if !SAFEGUARDS.is_in(state.nodes[node].info.features) => {
-            return Err(refuse(format!(
-                "would lose its messages: upgrade {node} first"
-            )));
-        }
         Some(member) => (member.node.clone(), member.disk),
         None => {
             let requirements = Requirements {

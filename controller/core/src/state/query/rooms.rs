@@ -29,7 +29,7 @@ pub struct CountedRoom {
     pub control: Option<resource::Control>,
     /// Its tenant has a quota that edges enforce.
     pub has_quota: bool,
-    /// It has streams, viewers or members. That includes anonymous users and those at older or cut-off edges.
+    /// It has streams, viewers or members. That includes anonymous users and those at cut-off edges.
     pub has_sessions: bool,
 }
 

@@ -54,7 +54,7 @@ fn link_overrides<'a>(
 }
 
 /// The version of the newest route tables, `era.election.n`.
-pub fn view_version(state: &State) -> String {
+pub fn view_table_version(state: &State) -> String {
     format_version(state.delivery.version(&state.store))
 }
 

@@ -1,24 +1,9 @@
 //! What the state knows for edges that are confined to a tenant. `grpc::confinement` filters their sessions.
 
-use longspan_proto::{control::UserKey, features::TENANT_EDGES, ids::NodeId};
+use longspan_proto::{control::UserKey, ids::NodeId};
 
 use super::nodes::view_nodes;
 use crate::state::State;
-
-/// Names a relay or controller that would not confine a tenant's edge.
-pub fn lacks_tenant_edges(state: &State) -> Option<String> {
-    let cx = &state.cx;
-    let controllers = state.nodes.membership().recent_controllers(cx.now.unix_ms);
-    let controllers = controllers.map(|(id, it)| ("controller", id, it.features));
-    let relays = state.nodes.relays();
-    let relays = relays.map(|it| ("relay", &it.info.id, it.info.features));
-    let (role, id, _) = controllers
-        .chain(relays)
-        .find(|it| !TENANT_EDGES.is_in(it.2))?;
-    Some(format!(
-        "{role} {id} does not support tenants' edges; upgrade or remove it"
-    ))
-}
 
 /// Whether the machine with this public key has a session under this name. A revoked one has none.
 pub fn has_session(state: &State, id: &NodeId, key: [u8; 32]) -> bool {

@@ -1,7 +1,19 @@
-//! Fields that are stored as text.
+//! Fields whose stored form differs from their type.
+
+use longspan_proto::release_0_9;
 
 use super::role_name;
 use crate::state::key::parse_generation;
+
+/// Is stored as [`release_0_9::NODE_FEATURES`], and never read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct AllFeatures;
+
+impl serde::Serialize for AllFeatures {
+    fn serialize<S: serde::Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        s.serialize_u64(release_0_9::NODE_FEATURES)
+    }
+}
 
 /// A generation as `"era.counter"`.
 pub mod generation {

@@ -51,8 +51,7 @@ impl<'a> Reach<'a> {
         groups: &'a Groups,
         policies: &'a Policies,
     ) -> Reach<'a> {
-        let has_autonomy =
-            !cx.limits.snapshot_max_age.is_zero() && nodes.lacks_autonomy(cx).is_none();
+        let has_autonomy = !cx.limits.snapshot_max_age.is_zero();
         let known = || {
             nodes
                 .membership()

@@ -10,7 +10,6 @@ use std::{
 
 use longspan_proto::{
     control::{StoreState, to_node},
-    features::SAFEGUARDS,
     ids::{Generation, RoomName, Tenant},
     time::Time,
 };
@@ -307,11 +306,7 @@ impl StoreMut<'_> {
 
     pub fn push_store_state(&mut self) {
         self.store.loss.due = None;
-        let nodes = self
-            .nodes
-            .values()
-            .filter(|node| SAFEGUARDS.is_in(node.info.features));
-        for conn in Vec::from_iter(nodes.filter_map(|node| node.conn)) {
+        for conn in Vec::from_iter(self.nodes.values().filter_map(|node| node.conn)) {
             self.cx
                 .push(conn, to_node::Message::Store(self.store.store_state()));
         }

@@ -6,7 +6,7 @@ const CLASS: (&str, &str) = ("class", "teacher");
 
 /// A relay and an edge in Hong Kong, and an edge in Singapore. Both edges serve the room `class`.
 fn class() -> (World, [Conn; 3]) {
-    let mut world = World::new();
+    let mut world = World::without_autonomy();
     let relay = world.join("hk-relay-1", 1, 0);
     let hk = world.join("hk-edge-1", 1, 0);
     let sg = world.join("sg-edge-1", 1, 0);

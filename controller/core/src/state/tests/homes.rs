@@ -1,6 +1,5 @@
 //! Home regions, and that a room never gets a second log.
 
-use longspan_proto::features;
 use longspan_store::encode;
 
 use super::{
@@ -16,7 +15,7 @@ fn region(world: &mut World, index: usize, name: &str) -> [Conn; 4] {
     let conns = ["relay-1", "relay-2", "relay-3", "edge-1"].map(|role| {
         let id = format!("{name}-{role}");
         let mut join = relay_with_disk(&id, 1, id.bytes().map(u64::from).sum());
-        (join.node.features, join.node.country) = (features::announced(), name.to_uppercase());
+        join.node.country = name.to_uppercase();
         world.join_with(index, join)
     });
     world.settle();
@@ -122,8 +121,8 @@ fn a_room_without_users_waits_for_its_home() {
 }
 
 #[test]
-fn a_home_needs_a_relay_within_the_residency_and_upgraded_nodes() {
-    let (mut world, ..) = backbone();
+fn a_home_needs_a_relay_within_the_residency() {
+    let (world, ..) = backbone();
     let request = policy_request("class", within(&[b"SG"]));
     let check = |world: &World, home: &str| {
         query::check_room_home(
@@ -142,11 +141,6 @@ fn a_home_needs_a_relay_within_the_residency_and_upgraded_nodes() {
     assert_eq!(
         check(&world, "bj"),
         refused("the home region bj has no relay; relays are in hk, sg")
-    );
-    world.join("sg-edge-2", 1, 0);
-    assert_eq!(
-        check(&world, "sg"),
-        refused("sg-edge-2 does not support home regions; upgrade or remove it")
     );
 }
 

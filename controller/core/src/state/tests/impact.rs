@@ -4,7 +4,7 @@ use super::{path_policies::request, *};
 
 /// A class from one edge in Hong Kong to another, over the only relay there. Singapore has the standby.
 pub fn class() -> (World, Vec<Conn>) {
-    let mut world = World::new();
+    let mut world = World::without_autonomy();
     let conns = [
         "hk-relay-1",
         "sg-relay-1",

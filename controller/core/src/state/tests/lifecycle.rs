@@ -1,6 +1,5 @@
 //! What a room leaves behind after its class, and what it has before.
 
-use longspan_proto::features;
 use longspan_store::encode;
 use longspan_topology::policy::Mode;
 
@@ -171,7 +170,7 @@ fn a_room_that_comes_back_without_its_settings_marks_them_as_reused() {
 
 #[test]
 fn a_stream_whose_generation_was_deleted_continues_above_the_floor() {
-    let mut world = World::new();
+    let mut world = World::without_autonomy();
     world.join("hk-edge-1", 1, 0);
     world.settle();
     let generation = Generation::new(world.state().store.era(), 7);
@@ -187,8 +186,7 @@ fn a_stream_whose_generation_was_deleted_continues_above_the_floor() {
 fn a_prepared_room_has_a_group_without_users_and_no_use_that_would_keep_it_from_expiring() {
     let mut world = World::new();
     let conns = [1, 2, 3].map(|disk| {
-        let mut join = relay_with_disk(&format!("hk-relay-{disk}"), 1, disk);
-        join.node.features = features::announced();
+        let join = relay_with_disk(&format!("hk-relay-{disk}"), 1, disk);
         world.join_with(0, join)
     });
     let (name, prepared) = (room("class"), Prepared { created_ms: 1 });
@@ -220,19 +218,4 @@ fn a_prepared_room_has_a_group_without_users_and_no_use_that_would_keep_it_from_
     store(&mut world, PlatformKey::Prepared(name.clone()), None);
     world.advance_with_heartbeats(&conns, 3_800);
     assert!(query::is_forgotten(world.state(), &name));
-}
-
-#[test]
-fn an_older_node_holds_start_times_and_locks_back() {
-    let mut world = World::new();
-    world.join("hk-edge-1", 1, 0);
-    world.settle();
-    let lock = PathPolicyChange {
-        lock: Some(true),
-        ..within(&[b"CN"])
-    };
-    let refusal = path_policies::request(&mut world, 0, "class", lock).unwrap_err();
-    let why = "hk-edge-1 does not support locked residencies; upgrade or remove it";
-    assert_eq!(refusal, RequestError::Refused(why.into()));
-    assert!(query::check_scheduling(world.state(), "start times").is_err());
 }

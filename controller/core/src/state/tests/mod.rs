@@ -25,6 +25,7 @@ mod tenants;
 mod tickets;
 mod traces;
 mod unheard;
+mod version;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -94,8 +95,8 @@ pub fn info(id: &str, boot: u64) -> resource::Node {
         http: String::new(),
         rtmp: String::new(),
         admin: String::new(),
-        version: String::new(),
-        features: 0,
+        version: longspan_proto::version::RELEASE.into(),
+        features: resource::AllFeatures,
         attached: Vec::new(),
         tenant_edge: None,
     }
@@ -170,6 +171,8 @@ pub struct World {
     pub engine: Engine,
     pub at: Duration,
     pub controllers: Vec<Controller>,
+    /// Those of every controller.
+    limits: Limits,
     last_id: u64,
     /// The store cannot be reached.
     pub store_cut: bool,
@@ -181,7 +184,20 @@ pub struct World {
 impl World {
     /// A new store, and one controller that leads.
     pub fn new() -> World {
+        World::with(Limits::default())
+    }
+
+    /// The same with autonomy off, so that a stream's generations count from 1.
+    pub fn without_autonomy() -> World {
+        World::with(Limits {
+            snapshot_max_age: Duration::ZERO,
+            ..Limits::default()
+        })
+    }
+
+    fn with(limits: Limits) -> World {
         let mut world = World {
+            limits,
             engine: Engine::new(Time::ZERO, 0, 0, [], [], []),
             at: Duration::from_secs(1),
             controllers: Vec::new(),
@@ -205,7 +221,7 @@ impl World {
     pub fn elect(&mut self) -> usize {
         let lease = 1_000_000 + self.next_id() as LeaseId;
         self.controllers.push(Controller {
-            state: State::new(Limits::default()),
+            state: State::new(self.limits.clone()),
             election: lease,
             computation: None,
             calls: VecDeque::new(),

@@ -548,7 +548,7 @@ fn a_region_is_drained_with_its_later_nodes() {
     assert_eq!(state_of(&world, 0, "hk-relay-2"), "up");
 }
 
-/// As an older controller sees the overrides of regions.
+/// A later release may add kinds of overrides.
 #[test]
 fn overrides_with_unknown_keys_are_ignored_and_kept() {
     let (mut world, _) = backbone();

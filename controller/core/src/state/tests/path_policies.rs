@@ -60,23 +60,22 @@ pub fn terms(world: &World, edge: Conn) -> Terms {
 }
 
 #[test]
-fn beside_older_nodes_a_path_policy_applies_from_the_next_claim_on() {
+fn a_path_policy_is_in_the_ticket_and_keeps_what_a_change_does_not_name() {
     let (mut world, _, edge, _) = led_groups();
     world
         .claim("hk-edge-1", ("class", "teacher"), "ann")
         .unwrap();
     let view = request(&mut world, 0, "class", within(&[b"CN", b"HK"])).unwrap();
     assert_eq!(class(view), 1);
-    assert_eq!(terms(&world, edge), Terms::default(), "it runs as it began");
-    world
-        .claim("hk-edge-1", ("class", "teacher"), "ann")
-        .unwrap();
+    let sent = terms(&world, edge);
+    assert!(sent.version > 0);
     let bound = Terms {
         policy: 1,
         residency: vec![*b"CN", *b"HK"],
+        version: sent.version,
         ..Terms::default()
     };
-    assert_eq!(terms(&world, edge), bound);
+    assert_eq!(sent, bound);
     // What is not named stays.
     let lecture = PathPolicyChange {
         mode: Some(Mode::Lecture),

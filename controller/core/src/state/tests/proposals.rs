@@ -1,6 +1,6 @@
 //! Claims whose generations their edges have chosen.
 
-use longspan_proto::{control::Proposal, features};
+use longspan_proto::control::Proposal;
 
 use super::{lifecycle::store, *};
 use crate::state::key::{Key, PlatformKey};
@@ -8,15 +8,9 @@ use crate::state::key::{Key, PlatformKey};
 const HK: &str = "hk-edge-1";
 const SG: &str = "sg-edge-1";
 
-fn upgraded(edge: &str) -> Join {
-    let mut join = join(edge, 1, 0);
-    join.node.features = features::announced();
-    join
-}
-
 fn two_edges() -> (World, [Conn; 2]) {
     let mut world = World::new();
-    let conns = [HK, SG].map(|edge| world.join_with(0, upgraded(edge)));
+    let conns = [HK, SG].map(|edge| world.join_with(0, join(edge, 1, 0)));
     world.watch(conns[1], "class");
     world.settle();
     (world, conns)
@@ -103,7 +97,7 @@ fn a_proposal_is_granted_as_it_is_and_recorded_once() {
     world.advance_with_heartbeats(&[sg], 20);
     assert_eq!(stored(&world), None);
     let next = world.elect();
-    world.join_with(next, upgraded(HK));
+    world.join_with(next, join(HK, 1, 0));
     assert_granted(&mut world, HK, "ann", settled(0));
     assert_eq!(
         (stored(&world), claim_events(&world)),
@@ -137,7 +131,7 @@ fn of_two_settled_claims_the_later_wins() {
 #[test]
 fn a_tenants_edge_replaces_no_other_identity() {
     let (mut world, _) = two_edges();
-    let mut join = upgraded("hk-edge-2");
+    let mut join = join("hk-edge-2", 1, 0);
     join.node.tenant_edge = Some(resource::TenantEdge {
         tenant: "default".into(),
         serves: Vec::new(),
@@ -282,7 +276,7 @@ fn the_next_leader_writes_what_was_granted_without_the_store() {
         hls_base,
         ..
     } = tentative(1);
-    let mut join = upgraded(HK);
+    let mut join = join(HK, 1, 0);
     join.streams.push(HeldStream {
         room: room("class"),
         stream: stream("teacher"),
@@ -321,7 +315,7 @@ fn the_next_leader_deletes_what_was_released_without_the_store() {
     world.input(0, release);
     let next = world.elect();
     assert!(stored(&world).is_some());
-    world.join_with(next, upgraded(HK));
+    world.join_with(next, join(HK, 1, 0));
     world.settle();
     assert_eq!(stored(&world), None);
     assert_granted(&mut world, HK, "bob", tentative(1));

@@ -1,6 +1,6 @@
 //! The residency scope `all`, and policies on running streams.
 
-use longspan_proto::{features, wire::ticket::Terms};
+use longspan_proto::wire::ticket::Terms;
 
 use super::{
     groups::{all_stored, reconcile, relay_with_disk, status_of, stored},
@@ -29,16 +29,15 @@ impl Backbone {
             "sg-relay-2",
         ];
         for name in relays.into_iter().chain(["hk-edge-1", "sg-edge-1"]) {
-            backbone.add(name, features::announced());
+            backbone.add(name);
         }
         backbone
     }
 
-    fn add(&mut self, name: &str, features: u64) {
+    fn add(&mut self, name: &str) {
         let disk = u64::from(name.contains("relay")) * (self.conns.len() as u64 + 1);
         let mut join = relay_with_disk(name, 1, disk);
         join.node.country = name[..2].to_uppercase();
-        join.node.features = features;
         self.conns.insert(node(name), self.world.join_with(0, join));
         self.world.settle();
     }
@@ -138,8 +137,8 @@ fn a_policy_applies_to_a_running_stream_with_a_higher_version_each_time() {
 }
 
 #[test]
-fn the_scope_needs_countries_three_relays_and_no_older_node() {
-    let mut it = Backbone::new();
+fn the_scope_needs_countries_and_three_relays() {
+    let it = Backbone::new();
     let why = it.refusal(all_within(b"SG"));
     assert!(why.contains("in SG is 2 (use force"), "{why}");
     let why = it.refusal(PathPolicyChange {
@@ -147,10 +146,6 @@ fn the_scope_needs_countries_three_relays_and_no_older_node() {
         ..all_within(b"SG")
     });
     assert!(why.contains("requires a residency"), "{why}");
-    it.add("sg-edge-2", 0);
-    let forced = request(&mut it.world, 0, "class", all_within(b"HK"));
-    let why = format!("{:?}", forced.unwrap_err());
-    assert!(why.contains("sg-edge-2 does not support"), "{why}");
 }
 
 #[test]
@@ -166,7 +161,7 @@ fn a_new_room_is_placed_and_published_only_within_its_countries() {
         .claim("sg-edge-1", ("class", "teacher"), "ann")
         .unwrap();
     // The group grows only by a relay in its country.
-    it.add("sg-relay-3", features::announced());
+    it.add("sg-relay-3");
     it.lead();
     assert_eq!(it.replicas(), ["sg-relay-1", "sg-relay-2", "sg-relay-3"]);
 

@@ -76,7 +76,7 @@ fn nodes_that_join_a_large_backbone_share_its_last_directory_and_get_the_next_on
         world.join(&format!("hk-edge-{n}"), 1, 0);
     }
     world.advance(Duration::from_millis(300));
-    let late = ["sg-edge-1", "sg-edge-2"].map(|id| world.join(id, 1, 0));
+    let late = ["hk-edge-256", "hk-edge-257"].map(|id| world.join(id, 1, 0));
     world.advance(Duration::from_millis(300));
     for conn in late {
         let pushed = world.controllers[0].pushed[&conn].iter();

@@ -1,7 +1,5 @@
 //! A greedy tenant at the limits of the state, which are scaled down where they are fields.
 
-use longspan_proto::features;
-
 use super::{
     groups::{hong_kong, reconcile, relay_with_disk},
     *,
@@ -123,29 +121,15 @@ fn a_tenant_that_keeps_changing_its_residency_leaves_groups_to_others() {
 }
 
 #[test]
-fn journals_are_evicted_only_while_no_relay_is_older() {
+fn relays_are_told_of_the_tenants() {
     let mut world = World::new();
     add_tenants(&mut world);
-    let mut join = |number, features| {
-        let mut join = relay_with_disk(&format!("hk-relay-{number}"), 1, number);
-        join.node.features = features;
-        world.join_with(0, join);
-        reconcile(&mut world);
-        let sent = |name| world.state().delivery.recipients().get(&node(name));
-        ["hk-relay-1", "hk-relay-2"].map(|name| Some(sent(name)?.tenancy_sent.clone()))
-    };
+    world.join_with(0, relay_with_disk("hk-relay-1", 1, 1));
+    reconcile(&mut world);
+    let sent = &world.state().delivery.recipients()[&node("hk-relay-1")].tenancy_sent;
+    assert_eq!(sent.tenants.len(), 2);
     assert!(
-        join(1, features::announced())[0]
-            .as_ref()
-            .unwrap()
-            .can_evict
+        sent.can_evict && sent.has_classroom_state,
+        "for release 0.9.0"
     );
-    let previous = features::announced() & !features::CLASSROOM_STATE.bit();
-    for (number, bits, has) in [(3, features::announced(), true), (4, previous, false)] {
-        let [sent, _] = join(number, bits);
-        assert_eq!(sent.unwrap().has_classroom_state, has);
-    }
-    let [newer, older] = join(2, 0).map(Option::unwrap);
-    assert_eq!((newer.tenants.len(), newer.can_evict), (2, false));
-    assert_eq!(older, Default::default());
 }

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use longspan_proto::{
     control::{RoomState, Snapshot, SnapshotEntry},
-    features,
     snapshot::{RECORDING, STREAM_KEYS},
 };
 use longspan_store::encode;
@@ -67,7 +66,6 @@ impl Backbone {
         let disk = longspan_proto::directory::hash(name.as_bytes());
         let mut join = relay_with_disk(name, 1, disk);
         join.node.country = name[..2].to_uppercase();
-        join.node.features = features::announced();
         change(&mut join);
         let conn = self.world.join_with(self.leader(), join);
         self.conns.insert(name, conn);
@@ -352,30 +350,6 @@ fn a_leader_in_doubt_confirms_nothing() {
         doubt(&mut backbone);
         assert_eq!(backbone.sent("hk-relay-1").len(), 1);
     }
-}
-
-#[test]
-fn an_older_node_switches_snapshots_off_even_for_a_leader_that_has_not_seen_it() {
-    let mut backbone = Backbone::new();
-    backbone.join("bj-edge-1", |join| join.node.features = 0);
-    backbone.wait(1);
-    assert!(backbone.sent("bj-edge-1").is_empty() && backbone.entries("hk-relay-1").is_empty());
-    assert_eq!(
-        ["hk-relay-1", "hk-edge-1"].map(|name| backbone.last(name).max_age_ms),
-        [0, 0]
-    );
-
-    backbone.disconnect("bj-edge-1");
-    backbone.wait(20);
-    backbone.elect();
-    backbone.supply();
-    backbone.join("hk-relay-1", |_| {});
-    backbone.wait(30);
-    assert!(backbone.sent("hk-relay-1").is_empty());
-    backbone.join("bj-edge-1", |_| {});
-    backbone.wait(1);
-    assert_eq!(backbone.last("hk-relay-1").max_age_ms, DAY_MS);
-    assert_eq!(backbone.entries("hk-relay-1").len(), 1);
 }
 
 #[test]

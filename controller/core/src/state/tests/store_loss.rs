@@ -1,7 +1,5 @@
 //! A store that has lost changes relaxes nothing until an operator accepts it.
 
-use longspan_proto::features;
-
 use super::{membership::change, path_policies::request, *};
 
 pub fn recover(world: &mut World, index: usize, subject: Recovered) -> Result<bool, RequestError> {
@@ -25,12 +23,10 @@ pub fn recover(world: &mut World, index: usize, subject: Recovered) -> Result<bo
 }
 
 fn edge(store: Option<control::StoreState>) -> Join {
-    let mut join = Join {
+    Join {
         store,
         ..join("hk-edge-1", 1, 0)
-    };
-    join.node.features = features::announced();
-    join
+    }
 }
 
 fn is_refused(world: &mut World, relay: &str) -> bool {

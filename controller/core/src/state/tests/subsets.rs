@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use longspan_proto::{features, wire::ticket::Signer};
+use longspan_proto::wire::ticket::Signer;
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn edge(id: &str) -> Join {
     let mut join = join(id, 1, 0);
     let region = join.node.region.to_string();
     join.node.attached = vec![node(&format!("{region}-relay-1"))];
-    (join.node.features, join.node.http) = (features::announced(), format!("https://{id}"));
+    join.node.http = format!("https://{id}");
     join
 }
 
@@ -71,15 +71,14 @@ fn an_edge_knows_its_region_and_some_edges_of_each_other_unless_it_steers_users_
     for (_, conn) in conns.iter().filter(|(id, _)| id.starts_with("hk")) {
         let known = known(&world, *conn);
         let count = |prefix: &str| known.iter().filter(|it| it.starts_with(prefix)).count();
-        // The first edge stands for all with its features.
-        assert!((3..=4).contains(&count("bj-edge")));
         assert_eq!(
             [
                 count("hk-edge"),
+                count("bj-edge"),
                 count("sg-edge"),
-                known.len() - count("bj-edge")
+                known.len()
             ],
-            [100, 3, 106]
+            [100, 3, 3, 109]
         );
         together.extend(known);
     }
@@ -98,16 +97,6 @@ fn an_edge_knows_its_region_and_some_edges_of_each_other_unless_it_steers_users_
         NodeMessage::Status(status, Vec::new(), Vec::new(), Vec::new()),
     );
     assert_eq!(known(&world, entry).len(), 303);
-
-    // Edges switch features on when all nodes announce them. An older edge itself gets all nodes.
-    let older = world.join("sg-edge-old", 1, 0);
-    world.advance(Duration::from_secs(1));
-    assert!(
-        conns
-            .values()
-            .all(|conn| known(&world, *conn).contains("sg-edge-old"))
-    );
-    assert_eq!(known(&world, older).len(), 304);
 }
 
 #[test]

@@ -141,7 +141,9 @@ fn resources_that_expired_while_no_controller_ran_are_restored() {
     world.settle();
     world.advance(Duration::from_secs(1));
     let sent = |world: &World| world.controllers[second].pushed[&edge].clone();
-    assert_eq!(sent(&world).len(), 1, "a welcome: {:?}", sent(&world));
+    let mut early = sent(&world);
+    early.retain(|message| !matches!(message, to_node::Message::Tenancy(_)));
+    assert_eq!(early.len(), 1, "a welcome: {early:?}");
     let relay = {
         let mut joins = join("hk-relay-1", 1, 78);
         joins.held = Some(Routes {

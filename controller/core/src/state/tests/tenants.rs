@@ -2,21 +2,16 @@
 
 use longspan_proto::{
     control::{Keyring, UserKey},
-    features,
+    text, version,
 };
 
 use super::*;
 use crate::state::{Keys, key::PlatformKey};
 
 #[test]
-fn a_tenants_key_reaches_no_relay_and_no_older_edge() {
+fn a_tenants_key_reaches_no_relay() {
     let mut world = World::new();
-    let older = world.join("hk-edge-1", 1, 0);
-    let [edge, relay] = ["sg-edge-1", "sg-relay-1"].map(|id| {
-        let mut join = join(id, 1, 0);
-        join.node.features = features::announced();
-        world.join_with(0, join)
-    });
+    let [edge, relay] = ["sg-edge-1", "sg-relay-1"].map(|id| world.join(id, 1, 0));
     let key = UserKey {
         tenant: "north".into(),
         ..UserKey::default()
@@ -25,7 +20,7 @@ fn a_tenants_key_reaches_no_relay_and_no_older_edge() {
         keys: vec![key],
         ..Keyring::default()
     };
-    // These edges did not join by a token, so they have key files of their own.
+    // The edge did not join by a token, so it has a key file of its own.
     let keys = Keys {
         keyring: keyring.clone(),
         unbound: vec![UserKey::default()],
@@ -44,8 +39,40 @@ fn a_tenants_key_reaches_no_relay_and_no_older_edge() {
         sent.filter(is_keys).collect::<Vec<_>>()
     };
     assert_eq!(sent(edge), [to_node::Message::Keyring(keyring)]);
-    assert_eq!((sent(older), sent(relay)), (vec![], vec![]));
-    assert_eq!(query::older_edges(world.state()), ["hk-edge-1"]);
+    assert_eq!(sent(relay), []);
+}
+
+#[test]
+fn of_the_edges_that_joined_by_a_token_only_those_of_release_0_9_get_the_key_file() {
+    let mut world = World::new();
+    let public_key = [7; 32];
+    let member = format!(r#"{{"v": 1, "key": "{}"}}"#, text::hex(&public_key));
+    let edges = [("hk-edge-1", "0.9.0"), ("hk-edge-2", version::RELEASE)];
+    let conns = edges.map(|(id, release)| {
+        let put = Write::put(key::Key::Member(node(id)).to_string(), member.clone());
+        let (compares, writes) = (Vec::new(), vec![put]);
+        world.engine.commit(&Txn { compares, writes }).unwrap();
+        world.settle();
+        let mut join = join(id, 1, 0);
+        join.node.version = release.into();
+        join.caller.key = Some(public_key);
+        world.join_with(0, join)
+    });
+    let keys = Keys {
+        keyring: Keyring::default(),
+        unbound: vec![UserKey::default()],
+        file: Some(Default::default()),
+    };
+    world.input(0, Input::UserKeys(keys));
+    let sent = conns.map(|conn| {
+        let sent = world.controllers[0].pushed[&conn].iter();
+        Vec::from_iter(sent.filter_map(|message| match message {
+            to_node::Message::Keyring(keyring) if keyring.keys.len() == 1 => Some("keyring"),
+            to_node::Message::UserKeys(_) => Some("file"),
+            _ => None,
+        }))
+    });
+    assert_eq!(sent, [vec!["keyring", "file"], vec!["keyring"]]);
 }
 
 #[test]
@@ -124,22 +151,4 @@ fn what_was_deleted_while_the_store_was_lost_is_forgotten() {
     let put = |key| Write::put(key, r#"{"v": 1}"#.into());
     assert_eq!(change_unnoticed(put), (1, true));
     assert_eq!(change_unnoticed(Write::Delete), (0, false));
-}
-
-#[test]
-fn no_erasure_is_sent_to_an_older_node_or_to_a_group_with_one() {
-    let (mut world, ..) = groups::led_groups();
-    let mut upgraded = join("sg-edge-1", 1, 0);
-    upgraded.node.features = features::announced();
-    world.join_with(0, upgraded);
-    world.settle();
-    let targets = query::erasure_targets(world.state());
-    assert!(!targets.groups.is_empty());
-    for obstacle in targets.groups.values() {
-        assert!(obstacle.as_ref().unwrap().ends_with("an older release"));
-    }
-    for (id, node) in &targets.nodes {
-        assert_eq!(node.obstacle.is_none(), id.as_str() == "sg-edge-1", "{id}");
-    }
-    assert!(query::obstacle_to_clearing(world.state(), &room("class")).is_some());
 }

@@ -22,7 +22,6 @@ pub(super) struct Basis {
     countries: BTreeMap<Region, BTreeSet<String>>,
     /// Set if all relays are in one country.
     only_country: Option<String>,
-    lacks_residency: bool,
 }
 
 impl Basis {
@@ -38,7 +37,6 @@ impl Basis {
         Basis {
             only_country: all.pop_first().filter(|_| all.is_empty()),
             countries,
-            lacks_residency: nodes.node_without_residency().is_some(),
         }
     }
 }
@@ -47,7 +45,6 @@ impl DeliveryMut<'_> {
     /// The settings of a tenant's rooms other than `listed`. None: the tenant does not exist.
     pub(super) fn default_settings(
         &self,
-        basis: &Basis,
         tenant: &Tenant,
         listed: &BTreeSet<RoomName>,
     ) -> Option<RoomState> {
@@ -60,7 +57,7 @@ impl DeliveryMut<'_> {
             tenant: tenant.clone(),
             room,
         });
-        Some(self.settings(basis, &names.find(|name| !listed.contains(name))?))
+        Some(self.settings(&names.find(|name| !listed.contains(name))?))
     }
 
     /// None: the tenant's default says everything about the room.
@@ -70,7 +67,7 @@ impl DeliveryMut<'_> {
         name: &RoomName,
         default: &RoomState,
     ) -> Option<Entry> {
-        let mut state = self.settings(basis, name);
+        let mut state = self.settings(name);
         let has_settings = state != *default;
         state.room = name.room.to_string();
         let elsewhere = has_settings.then(|| self.value_abroad(name, state.clone()));
@@ -102,11 +99,9 @@ impl DeliveryMut<'_> {
     }
 
     /// A room's state without its name, its group, and whatever depends on the use of rooms.
-    fn settings(&self, basis: &Basis, name: &RoomName) -> RoomState {
+    fn settings(&self, name: &RoomName) -> RoomState {
         let policies = self.policies;
-        let terms = policies.terms_given(self.store, self.rooms, self.groups, name, || {
-            basis.lacks_residency
-        });
+        let terms = policies.room_terms(self.store, self.rooms, self.groups, name);
         let paths = policies.path_policy_of(name).into_iter();
         let quotas = policies.quotas(&name.tenant);
         RoomState {

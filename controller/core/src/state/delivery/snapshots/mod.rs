@@ -13,7 +13,6 @@ use std::{
 
 use longspan_proto::{
     control::{RoomState, Snapshot, SnapshotEntry, to_node},
-    features::AUTONOMY,
     ids::{NodeId, RoomName, Tenant},
     snapshot::{RECORDING, STREAM_KEYS, room_key, tenant_key},
     time::Time,
@@ -55,9 +54,8 @@ pub(crate) struct Snapshots {
     /// The prefixes whose entries the platform has supplied.
     supplied: BTreeSet<&'static str>,
 
+    /// Autonomy is on, and the first round has begun.
     is_on: bool,
-    /// Nodes may hold snapshots, so they are told when autonomy is off.
-    has_been_on: bool,
     /// No round could run when the last was due.
     is_withheld: bool,
 
@@ -109,7 +107,6 @@ impl Snapshots {
 
     /// A node has joined with the snapshot of this digest, or an edge was sent keys.
     pub fn send_to(&mut self, cx: &Context, id: &NodeId, held: u64) {
-        self.has_been_on |= held != 0;
         self.current.remove(id);
         self.waiting.insert(id.clone(), held);
         schedule(&mut self.due, cx.now.time);
@@ -219,14 +216,12 @@ impl DeliveryMut<'_> {
 
     fn begin_round(&mut self) -> Round {
         let (now, snapshots) = (self.cx.now.time, &mut self.delivery.snapshots);
-        let is_supported = self.nodes.lacks_autonomy(self.cx).is_none();
-        let is_on = is_supported && !self.cx.limits.snapshot_max_age.is_zero();
-        if is_on != snapshots.is_on || (is_supported && !snapshots.has_been_on) {
+        let is_on = !self.cx.limits.snapshot_max_age.is_zero();
+        if is_on != snapshots.is_on {
             snapshots.waiting.append(&mut snapshots.current);
             (snapshots.next_confirmation, snapshots.next_refresh) = (now, now);
         }
         snapshots.is_on = is_on;
-        snapshots.has_been_on |= is_supported;
 
         let mut tenants = std::mem::take(&mut snapshots.marked_tenants);
         let basis = Basis::of(self.nodes);
@@ -262,7 +257,7 @@ impl DeliveryMut<'_> {
             let (tenant, room) = (tenant.clone(), key.strip_prefix(&prefix)?.parse().ok()?);
             Some(RoomName { tenant, room })
         }));
-        let default = self.default_settings(&snapshots.basis, &tenant, &rooms);
+        let default = self.default_settings(&tenant, &rooms);
         let entry = default
             .as_ref()
             .map(|state| Entry::everywhere(tenant.to_string(), state.encode_to_vec().into()));
@@ -289,30 +284,25 @@ impl DeliveryMut<'_> {
         } else {
             snapshots.next_confirmation
         });
-        if snapshots.has_been_on {
-            let nodes = match is_confirming {
-                true => Vec::from_iter(self.nodes.keys().cloned()),
-                false => Vec::from_iter(
-                    snapshots
-                        .current
-                        .keys()
-                        .chain(snapshots.waiting.keys())
-                        .cloned(),
-                ),
-            };
-            for id in nodes {
-                self.push_snapshot(&id, round.revision, is_confirming);
-            }
+        let nodes = match is_confirming {
+            true => Vec::from_iter(self.nodes.keys().cloned()),
+            false => Vec::from_iter(
+                snapshots
+                    .current
+                    .keys()
+                    .chain(snapshots.waiting.keys())
+                    .cloned(),
+            ),
+        };
+        for id in nodes {
+            self.push_snapshot(&id, round.revision, is_confirming);
         }
         self.delivery.snapshots.table.forget_changes();
     }
 
     fn push_snapshot(&mut self, id: &NodeId, revision: u64, is_confirming: bool) {
         let (now, snapshots) = (self.cx.now.time, &mut self.delivery.snapshots);
-        let node = self
-            .nodes
-            .get(id)
-            .filter(|node| AUTONOMY.is_in(node.info.features));
+        let node = self.nodes.get(id);
         // A snapshot dates an edge's keys, so it follows them.
         let node = node.filter(|node| node.is_relay() || self.delivery.user_keys.is_some());
         let Some((node, conn)) = node.and_then(|node| Some((node, node.conn?))) else {
@@ -346,6 +336,7 @@ impl DeliveryMut<'_> {
         }
         snapshots.waiting.remove(id);
         snapshot.revision = revision;
+        snapshot.backbone_version = self.versions.record().version.to_wire();
         if snapshots.is_on {
             snapshot.max_age_ms = self.cx.limits.snapshot_max_age.as_millis() as u64;
         }

@@ -5,7 +5,7 @@
 //! changes few subsets.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -26,7 +26,7 @@ const EDGES_PER_REGION: usize = 3;
 pub(crate) struct Index {
     pub whole: Arc<Snapshot>,
     places: HashMap<String, usize>,
-    /// The relays, and an edge for each set of features, by which edges tell whether all nodes support something.
+    /// The relays, which every edge gets.
     common: Vec<usize>,
     /// The edges of each tenant.
     of_tenants: BTreeMap<String, Vec<usize>>,
@@ -49,10 +49,9 @@ impl Index {
             relays: BTreeMap::new(),
             regions: BTreeMap::new(),
         };
-        let mut features = HashSet::new();
         for (at, node) in whole.entries().iter().map(|it| it.node()).enumerate() {
             index.places.insert(node.id.clone(), at);
-            if node.role() == Role::Relay || features.insert(node.features) {
+            if node.role() == Role::Relay {
                 index.common.push(at);
             }
             let region = node.region.clone();

@@ -8,7 +8,6 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use longspan_proto::{
     directory::Snapshot,
-    features::SUBSETS,
     ids::{NodeId, RoomName},
 };
 
@@ -31,7 +30,7 @@ pub(crate) struct Subset {
 
 impl Delivery {
     pub fn gets_subsets(&self, node: &Node) -> bool {
-        self.is_large && !node.is_relay() && SUBSETS.is_in(node.info.features)
+        self.is_large && !node.is_relay()
     }
 
     /// The nodes that an edge was sent; none: it has not been sent a subset on this connection.

@@ -54,7 +54,12 @@ impl Tenant {
 
     /// Whether others leave it a share of each limit. An unused `default` needs none.
     pub fn has_share(&self) -> bool {
-        *self != Tenant::new(0)
+        // An unused tenant `default` of an upgraded backbone differs from a new one only in this setting.
+        let livekit_chat = true;
+        Tenant {
+            livekit_chat,
+            ..self.clone()
+        } != Tenant::new(0)
     }
 }
 
