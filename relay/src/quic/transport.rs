@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quinn::{
     AckFrequencyConfig, IdleTimeout, TransportConfig, VarInt,
-    congestion::{BbrConfig, ControllerFactory, CubicConfig, NewRenoConfig},
+    congestion::{BbrConfig, ControllerFactory, CubicConfig},
 };
 
 pub use super::controller::Flow;
@@ -28,8 +28,6 @@ pub enum Controller {
     Ours,
     /// Cubic of the QUIC library (RFC 9438).
     Cubic,
-    /// NewReno of the QUIC library (RFC 9002).
-    NewReno,
     /// BBR of the QUIC library, experimental there.
     Bbr,
 }
@@ -95,11 +93,6 @@ fn factory(transport: &Transport) -> Arc<dyn ControllerFactory + Send + Sync> {
             let mut cubic = CubicConfig::default();
             cubic.initial_window(initial);
             Arc::new(cubic)
-        }
-        Controller::NewReno => {
-            let mut new_reno = NewRenoConfig::default();
-            new_reno.initial_window(initial);
-            Arc::new(new_reno)
         }
         Controller::Bbr => {
             let mut bbr = BbrConfig::default();
