@@ -54,7 +54,7 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
     config.controllers = vec![format!("https://{BACKBONE}:7440")];
     config.controller_tls = Some(identity);
     let bound = Node::bind(config.clone()).await.unwrap();
-    let keys = controller::Keys::receive(&bound.handle());
+    let keys = controller::receive_keys(&bound.handle());
     let running = Running::run(bound, config);
     let node = &running.handle;
     let mut queries = node.queries();
@@ -62,13 +62,12 @@ pub(super) async fn its_certificate_opens_no_other_tenant(world: &World) {
     eventually("it is attached", async || node.ready().is_ok()).await;
 
     // Nothing that signs.
-    let keyring = eventually("its keys", async || keys.keyring.borrow().clone()).await;
+    let keyring = eventually("its keys", async || keys.borrow().clone()).await;
     assert_eq!(*keyring, Keyring::default());
     assert_eq!(
         controller::refresh_keys(node).await.unwrap(),
         Keyring::default()
     );
-    assert_eq!(*keys.file.borrow(), None);
     let loads = loop {
         match within("the loads", queries.recv()).await.unwrap().request {
             Request::Loads(loads) => break loads,
