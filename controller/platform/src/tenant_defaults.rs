@@ -52,6 +52,8 @@ impl TenantDefaults {
     pub async fn run(&self, cx: &Context) {
         let author = cx.author("the default of backbone version 0.10");
         let attempt = || async {
+            // The state answers once it has read the store.
+            cx.backbone.in_effect(0).await?;
             let backbone = (cx.backbone).inspect(|state| {
                 (
                     query::is_new_backbone(state),
