@@ -26,7 +26,9 @@ pub async fn connect(url: &str, ca: &str, identity: Option<Identity>) -> Outcome
         .map_err(failed)?
         .connect_timeout(TIMEOUT)
         .timeout(TIMEOUT);
-    endpoint.connect().await.map_err(failed)
+    longspan_relay::channel::connect(endpoint)
+        .await
+        .map_err(failed)
 }
 
 /// Why a call failed: in the controller's words, or what was wrong with the connection.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::Args;
+use hyper::Uri;
 use longspan_http::{Options, tls};
 use serde::de::DeserializeOwned;
 
@@ -230,14 +231,14 @@ impl Context {
 
 /// The base of the operator API at a `--controller` URL.
 fn base(url: &str) -> Outcome<String> {
-    match url.trim().split_once("://") {
-        Some((scheme, rest)) => Ok(format!(
-            "{}://{}/api/v1",
-            scheme.to_ascii_lowercase(),
-            rest.trim_end_matches('/')
-        )),
-        None => Err(Failure::usage(format!(
-            "invalid --controller {url:?}: expected a URL such as http://127.0.0.1:7480"
-        ))),
-    }
+    let why = match url.trim().parse::<Uri>() {
+        Ok(uri) if uri.scheme().is_some() => {
+            return Ok(format!("{}/api/v1", uri.to_string().trim_end_matches('/')));
+        }
+        Ok(_) => "it has no scheme".to_owned(),
+        Err(why) => why.to_string(),
+    };
+    Err(Failure::usage(format!(
+        "invalid --controller {url:?}: {why}; expected a URL such as http://127.0.0.1:7480"
+    )))
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header};
 use longspan_api::ErrorResponse;
@@ -32,6 +33,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest accepted response, in bytes. A page of a recording's messages can have a room's state of 13 MB several times.
 const MAX_ANSWER: usize = 256 << 20;
 
+/// A request in progress. It is boxed so that the client is compiled here, and not again in each caller.
+pub type Pending<'a, T> = BoxFuture<'a, Outcome<T>>;
+
 /// An HTTP response.
 pub struct Answer {
     /// The status code.
@@ -41,18 +45,20 @@ pub struct Answer {
 }
 
 /// Sends a request. Errors name the URL.
-pub async fn request(
+pub fn request<'a>(
     method: Method,
-    url: &str,
-    token: Option<&str>,
-    body: Option<&Value>,
+    url: &'a str,
+    token: Option<&'a str>,
+    body: Option<&'a Value>,
     timeout: Duration,
-) -> Outcome<Answer> {
-    within(timeout, url, async {
-        let response = open(&Options::default(), method, url, token, body).await?;
-        collect(url, response).await
+) -> Pending<'a, Answer> {
+    Box::pin(async move {
+        within(timeout, url, async {
+            let response = open(&Options::default(), method, url, token, body).await?;
+            collect(url, response).await
+        })
+        .await
     })
-    .await
 }
 
 async fn within<T>(
@@ -142,38 +148,40 @@ impl Candidates {
 impl Api {
     /// The first candidate that has a leader, or else the first that responds. They are probed with reads, because
     /// an error does not always tell whether a change was made: the request itself is sent to one controller only.
-    pub async fn choose(&self) -> Outcome<Api> {
-        let Some(Candidates { bases, preferred }) = self.candidates.as_deref() else {
-            return Ok(self.clone());
-        };
-        let (mut leaderless, mut failures) = (None, Vec::new());
-        let first = preferred.load(Ordering::Relaxed);
-        for index in (first..bases.len()).chain(0..first) {
-            let api = Api {
-                base: bases[index].clone(),
-                candidates: None,
-                ..self.clone()
+    pub fn choose(&self) -> Pending<'_, Api> {
+        Box::pin(async move {
+            let Some(Candidates { bases, preferred }) = self.candidates.as_deref() else {
+                return Ok(self.clone());
             };
-            match within(PROBE_TIMEOUT, &api.base, api.has_leader()).await {
-                Ok(true) => {
-                    preferred.store(index, Ordering::Relaxed);
-                    return Ok(api);
+            let (mut leaderless, mut failures) = (None, Vec::new());
+            let first = preferred.load(Ordering::Relaxed);
+            for index in (first..bases.len()).chain(0..first) {
+                let api = Api {
+                    base: bases[index].clone(),
+                    candidates: None,
+                    ..self.clone()
+                };
+                match within(PROBE_TIMEOUT, &api.base, api.has_leader()).await {
+                    Ok(true) => {
+                        preferred.store(index, Ordering::Relaxed);
+                        return Ok(api);
+                    }
+                    Ok(false) => leaderless = leaderless.or(Some(api)),
+                    Err(failure) => failures.push(failure.to_string()),
                 }
-                Ok(false) => leaderless = leaderless.or(Some(api)),
-                Err(failure) => failures.push(failure.to_string()),
             }
-        }
-        leaderless.ok_or_else(|| {
-            Failure::failed(format!(
-                "no controller is reachable (live streams are not affected): {}; \
+            leaderless.ok_or_else(|| {
+                Failure::failed(format!(
+                    "no controller is reachable (live streams are not affected): {}; \
                  `longspan node status` on a relay or edge needs no controller",
-                failures.join("; ")
-            ))
+                    failures.join("; ")
+                ))
+            })
         })
     }
 
     async fn has_leader(&self) -> Outcome<bool> {
-        // Only a leader answers these: the first in every version, the second also to an `app` token.
+        // Only a leader answers these, the second also to an `app` token.
         for path in ["/overrides", "/tenants"] {
             let url = format!("{}{path}", self.base);
             let response = open(
@@ -194,8 +202,8 @@ impl Api {
     }
 
     /// `GET`.
-    pub async fn get(&self, path: &str) -> Outcome<Value> {
-        Ok(self.call(Method::GET, path, None).await?.1)
+    pub fn get<'a>(&'a self, path: &'a str) -> Pending<'a, Value> {
+        Box::pin(async move { Ok(self.call(Method::GET, path, None).await?.1) })
     }
 
     /// `GET` with a typed response.
@@ -204,54 +212,63 @@ impl Api {
     }
 
     /// `GET` of text, such as CSV.
-    pub async fn text(&self, path: &str) -> Outcome<String> {
-        let api = self.choose().await?;
-        let answer = api.request(Method::GET, path, None).await?;
-        if !answer.status.is_success() {
-            return Err(failure(&format!("{}{path}", api.base), &answer));
-        }
-        Ok(String::from_utf8_lossy(&answer.body).into_owned())
+    pub fn text<'a>(&'a self, path: &'a str) -> Pending<'a, String> {
+        Box::pin(async move {
+            let api = self.choose().await?;
+            let answer = api.request(Method::GET, path, None).await?;
+            if !answer.status.is_success() {
+                return Err(failure(&format!("{}{path}", api.base), &answer));
+            }
+            Ok(String::from_utf8_lossy(&answer.body).into_owned())
+        })
     }
 
     /// `POST`.
-    pub async fn post(&self, path: &str, body: &Value) -> Outcome<Value> {
-        Ok(self.call(Method::POST, path, Some(body)).await?.1)
+    pub fn post<'a>(&'a self, path: &'a str, body: &'a Value) -> Pending<'a, Value> {
+        Box::pin(async move { Ok(self.call(Method::POST, path, Some(body)).await?.1) })
     }
 
-    /// `POST` with a typed request. Null and false fields are left out, as an older controller may not know them.
-    pub async fn send(&self, path: &str, body: &impl Serialize) -> Outcome<Value> {
-        let mut body = json!(body);
+    /// `POST` with a typed request. Fields that are not set are left out.
+    pub fn send<'a>(&'a self, path: &'a str, body: &impl Serialize) -> Pending<'a, Value> {
+        self.post_set_fields(path, json!(body))
+    }
+
+    fn post_set_fields<'a>(&'a self, path: &'a str, mut body: Value) -> Pending<'a, Value> {
         if let Value::Object(fields) = &mut body {
-            fields.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
+            fields.retain(|_, value| !value.is_null());
         }
-        self.post(path, &body).await
+        Box::pin(async move { self.post(path, &body).await })
     }
 
     /// The leader's API.
-    pub async fn leader(&self) -> Outcome<Api> {
-        // A small response that only a leader gives, in every version.
-        Ok(self.call(Method::GET, "/overrides", None).await?.0)
+    pub fn leader(&self) -> Pending<'_, Api> {
+        Box::pin(async move {
+            // A small response that only a leader gives.
+            Ok(self.call(Method::GET, "/overrides", None).await?.0)
+        })
     }
 
     /// `GET` of server-sent events.
-    pub async fn stream(&self, path: &str) -> Outcome<EventStream> {
-        let url = format!("{}{path}", self.choose().await?.base);
-        let request = open(
-            &self.transport,
-            Method::GET,
-            &url,
-            self.token.as_deref(),
-            None,
-        );
-        let response = within(TIMEOUT, &url, request).await;
-        let response = response.map_err(|why| self.with_hint(why))?;
-        if !response.status().is_success() {
-            let answer = within(TIMEOUT, &url, collect(&url, response)).await?;
-            return Err(failure(&url, &answer));
-        }
-        Ok(EventStream {
-            body: response.into_body(),
-            unread: Vec::new(),
+    pub fn stream<'a>(&'a self, path: &'a str) -> Pending<'a, EventStream> {
+        Box::pin(async move {
+            let url = format!("{}{path}", self.choose().await?.base);
+            let request = open(
+                &self.transport,
+                Method::GET,
+                &url,
+                self.token.as_deref(),
+                None,
+            );
+            let response = within(TIMEOUT, &url, request).await;
+            let response = response.map_err(|why| self.with_hint(why))?;
+            if !response.status().is_success() {
+                let answer = within(TIMEOUT, &url, collect(&url, response)).await?;
+                return Err(failure(&url, &answer));
+            }
+            Ok(EventStream {
+                body: response.into_body(),
+                unread: Vec::new(),
+            })
         })
     }
 
@@ -325,25 +342,28 @@ pub struct EventStream {
 
 impl EventStream {
     /// The next event; `None` at the end of the stream.
-    pub async fn next(&mut self) -> Outcome<Option<Value>> {
-        let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("event stream: {why}"));
-        loop {
-            while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.unread.drain(..=end).collect();
-                if let Some(data) = line.strip_prefix(b"data:") {
-                    return serde_json::from_slice(data)
-                        .map(Some)
-                        .map_err(|why| failed(&why));
+    pub fn next_event(&mut self) -> Pending<'_, Option<Value>> {
+        Box::pin(async move {
+            let failed =
+                |why: &dyn std::fmt::Display| Failure::failed(format!("event stream: {why}"));
+            loop {
+                while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
+                    let line: Vec<u8> = self.unread.drain(..=end).collect();
+                    if let Some(data) = line.strip_prefix(b"data:") {
+                        return serde_json::from_slice(data)
+                            .map(Some)
+                            .map_err(|why| failed(&why));
+                    }
                 }
+                if self.unread.len() > MAX_ANSWER {
+                    return Err(failed(&"a line is too long"));
+                }
+                let Some(frame) = self.body.frame().await else {
+                    return Ok(None);
+                };
+                let frame = frame.map_err(|why| failed(&why))?;
+                self.unread.extend(frame.into_data().unwrap_or_default());
             }
-            if self.unread.len() > MAX_ANSWER {
-                return Err(failed(&"a line is too long"));
-            }
-            let Some(frame) = self.body.frame().await else {
-                return Ok(None);
-            };
-            let frame = frame.map_err(|why| failed(&why))?;
-            self.unread.extend(frame.into_data().unwrap_or_default());
-        }
+        })
     }
 }

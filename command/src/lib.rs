@@ -1,4 +1,4 @@
-//! What the program and its benches share: how a command fails and prints, the client of the operator API, and
+//! What `longspan` and `longspan-bench` share: how a command fails and prints, the client of the operator API, and
 //! [`local`], a backbone whose nodes are processes on this machine.
 
 pub mod context;
@@ -14,14 +14,30 @@ pub mod role;
 pub mod signals;
 pub mod text_file;
 
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use tokio::runtime::Runtime;
+
 pub use context::{Context, Watch};
 pub use failure::{Failure, Kind, Outcome};
 pub use output::Format;
 pub use role::Role;
 
-/// Runs an asynchronous command to its end.
-pub fn block_on(command: impl Future<Output = Outcome>) -> Outcome {
-    tokio::runtime::Runtime::new()
-        .map_err(Failure::failed)?
-        .block_on(command)
+/// How long a command waits at its end for calls to file systems. Those to a network file system may never return.
+const FILE_CALLS: Duration = Duration::from_secs(10);
+
+/// Runs an asynchronous command to its end, in a runtime of its own.
+pub fn block_on<T>(command: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+    let (command, mut outcome) = (Box::pin(command), None);
+    run(Box::pin(async { outcome = Some(command.await) }))?;
+    outcome.expect("the command has ended")
+}
+
+/// Not generic, so that Tokio's `block_on` is compiled once.
+fn run(command: LocalBoxFuture<()>) -> Outcome {
+    let runtime = Runtime::new().map_err(Failure::failed)?;
+    runtime.block_on(command);
+    runtime.shutdown_timeout(FILE_CALLS);
+    Ok(())
 }

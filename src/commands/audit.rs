@@ -4,7 +4,7 @@ mod residency;
 
 use clap::Subcommand;
 use longspan_api::{AuditRecord, EventHeader};
-use longspan_command::{Context, Failure, Outcome, Watch, output, table};
+use longspan_command::{Context, Outcome, Watch, output, table};
 
 use super::{changes::with_query, event_text::describe, printable, usage::Period};
 
@@ -56,21 +56,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             ];
             let limit = limit.to_string();
             let page = [("after", after.as_deref()), ("limit", Some(&*limit))];
-            let (api, path) = (
-                context.api()?,
-                with_query("/audit", &[&filters[..], &page].concat()),
-            );
-            let is_filtered = filters.iter().any(|(_, value)| value.is_some());
-            let once = async || {
-                let json = api.get(&path).await?;
-                if is_filtered && json[0].is_object() && json[0]["action"].is_null() {
-                    return Err(Failure::failed(
-                        "the leader cannot filter the audit log; upgrade it",
-                    ));
-                }
-                printable::show(context.format, json, list)
-            };
-            watch.repeat(once).await
+            let path = with_query("/audit", &[&filters[..], &page].concat());
+            printable::get(context, &path, watch, list).await
         }
         Verb::Residency(options) => residency::run(options, context).await,
     }

@@ -6,7 +6,6 @@ use clap::Args;
 use longspan_api::{Applied, PolicySettings, UnreachedEdge};
 use longspan_command::{Context, Outcome, http::escape, output};
 use serde::Serialize;
-use serde_json::Value;
 
 use super::{overrides::Owner, printable::escaped};
 
@@ -88,22 +87,9 @@ pub fn with_query(path: &str, parameters: &[(&str, Option<&str>)]) -> String {
     }
 }
 
-/// Like `Api::send`, but keeps a setting that is false: it differs from one that is not set.
-pub async fn send_settings(context: &Context, path: &str, body: &impl Serialize) -> Outcome<Value> {
-    let mut body = serde_json::json!(body);
-    if let Value::Object(fields) = &mut body {
-        fields.retain(|name, value| {
-            !value.is_null()
-                && (*value != false || name == "start_empty" || name.starts_with("livekit_"))
-        });
-    }
-    context.api()?.post(path, &body).await
-}
-
 /// Sends a change that edges enforce, and prints `done`.
 pub async fn apply(context: &Context, path: &str, body: &impl Serialize, done: &str) -> Outcome {
-    // `Api::send` would omit the permissions that are false.
-    let json = context.api()?.post(path, &serde_json::json!(body)).await?;
+    let json = context.api()?.send(path, body).await?;
     let Applied { unreached } = output::decode(&json)?;
     output::show(context.format, &json, |_: Applied| escaped(done) + "\n")?;
     warn_of_delay(&unreached);
@@ -112,10 +98,7 @@ pub async fn apply(context: &Context, path: &str, body: &impl Serialize, done: &
 
 /// Names the edges that do not enforce a change yet. It is stored, so the command has succeeded.
 pub fn warn_of_delay(unreached: &[UnreachedEdge]) {
-    warn(
-        unreached,
-        "it applies the change when it reconnects or is upgraded",
-    );
+    warn(unreached, "it applies the change when it reconnects");
 }
 
 pub fn warn(unreached: &[UnreachedEdge], consequence: &str) {

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use longspan_command::{Context, Failure, Outcome, Role, output};
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 
 use crate::{
     config::{Document, keys},
@@ -53,7 +52,7 @@ impl Which {
     }
 }
 
-pub fn run(verb: Verb, context: &Context) -> Outcome {
+pub async fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
         Verb::Validate { which, keys_only } => {
             let document = which.load()?;
@@ -62,9 +61,7 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
                 role::check_values(&document)?;
                 Vec::new()
             } else {
-                let runtime = Runtime::new().map_err(Failure::failed)?;
-                let warnings = runtime.block_on(role::check(&document));
-                warnings.map_err(Failure::usage)?
+                role::check(&document).await.map_err(Failure::usage)?
             };
             let file = which.file.display().to_string();
             output::object(

@@ -100,7 +100,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     printable::show(context.format, json, show)
 }
 
-/// If nothing else names the database's CA, the controller's option does, as it did before `--database-ca-file`.
+/// If nothing else names the database's CA, the controller's option does.
 async fn set(
     context: &Context,
     url: &Url,
@@ -141,7 +141,7 @@ async fn set(
     api.send("/database", &body).await
 }
 
-/// Whether a controller of any release reports that a database has no TLS, or a certificate that it does not accept.
+/// Whether the controller reports that a database has no TLS, or a certificate that it does not accept.
 fn is_about_tls(why: &str) -> bool {
     ["TLS", "certificate", "encryption"]
         .iter()

@@ -7,7 +7,7 @@ use std::{
 
 use longspan_command::{Failure, Outcome, text_file};
 use longspan_store::archive::ConnectionString;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
+use pem::{EncodeConfig, LineEnding, Pem};
 
 /// The longest CA file, in bytes. With the URL it fits into a request.
 const MAX_CA: usize = 12_000;
@@ -35,7 +35,7 @@ impl Url {
                     (ca_file, has_files) = (Some(file.into()), true)
                 }
                 Some(file) => {
-                    options.set(name, read_pem(file.as_ref())?.concat());
+                    options.set(name, encode(&read_pem(file.as_ref())?));
                     has_files = true;
                 }
                 None => {}
@@ -56,7 +56,7 @@ impl Url {
             return Ok(whole);
         }
         let mut cas = read_pem(file)?;
-        if cas.concat().len() > MAX_CA {
+        if encode(&cas).len() > MAX_CA {
             cas.retain(|ca| {
                 rds_region(ca).is_some_and(|region| self.text.contains(&format!(".{region}.")))
             });
@@ -65,28 +65,32 @@ impl Url {
             "it is longer than {MAX_CA} bytes; keep only the server's CA, or add the bundle to the controllers' \
              system CAs and use sslrootcert=system"
         );
-        let cas = Some(cas.concat()).filter(|cas| (1..=MAX_CA).contains(&cas.len()));
+        let cas = Some(encode(&cas)).filter(|cas| (1..=MAX_CA).contains(&cas.len()));
         cas.ok_or_else(|| unreadable(file, why))
     }
 }
 
 /// The region in a name such as "Amazon RDS eu-west-1 Root CA RSA2048 G1".
-fn rds_region(pem: &str) -> Option<String> {
-    let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
-    let text = String::from_utf8_lossy(&der);
+fn rds_region(ca: &Pem) -> Option<String> {
+    let text = String::from_utf8_lossy(ca.contents());
     let (region, _) = text.split_once("Amazon RDS ")?.1.split_once(' ')?;
     Some(region.to_owned())
 }
 
 /// The sections of a PEM file, without the text between them.
-fn read_pem(file: &Path) -> Outcome<Vec<String>> {
+fn read_pem(file: &Path) -> Outcome<Vec<Pem>> {
     let text = text_file::read(file).map_err(|why| unreadable(file, why))?;
-    let sections = text.split("-----BEGIN").skip(1).filter_map(|section| {
-        let (section, _) = section.rsplit_once("-----")?;
-        Some(format!("-----BEGIN{section}-----\n"))
-    });
-    let sections = Some(Vec::from_iter(sections)).filter(|all| !all.is_empty());
-    sections.ok_or_else(|| unreadable(file, "it is not in PEM"))
+    match pem::parse_many(text) {
+        Ok(sections) if sections.is_empty() => Err(unreadable(file, "it is not in PEM")),
+        Ok(sections) => Ok(sections),
+        Err(why) => Err(unreadable(file, format!("invalid PEM: {why}"))),
+    }
+}
+
+fn encode(sections: &[Pem]) -> String {
+    let format = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    let sections = sections.iter();
+    sections.map(|it| pem::encode_config(it, format)).collect()
 }
 
 fn read_line(file: &Path) -> io::Result<String> {

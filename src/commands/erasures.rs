@@ -94,16 +94,14 @@ pub async fn request(context: &Context, path: &str, body: &impl Serialize, done:
     })?;
     let erased: Erased = output::decode(&json)?;
     changes::warn_of_delay(&erased.unreached);
-    let warning = match erased.erasure {
-        None => "the controller runs an older release, which erases nothing".to_owned(),
-        Some(erasure) if erasure.completed_ms.is_some() => return Ok(()),
-        Some(erasure) => format!(
+    if let Some(erasure) = erased.erasure.filter(|it| it.completed_ms.is_none()) {
+        let warning = format!(
             "erasure {} waits for {}; follow it with longspan erasure ls",
             erasure.id,
             waits_for(&erasure)
-        ),
-    };
-    eprintln!("longspan: warning: {}", escaped(&warning));
+        );
+        eprintln!("longspan: warning: {}", escaped(&warning));
+    }
     Ok(())
 }
 

@@ -14,14 +14,12 @@ use longspan_command::{
     output,
 };
 use serde_json::Value;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::event_text::describe;
 
 /// As many past events as a controller keeps.
 const MAX_RECENT: u16 = 500;
-/// Older controllers keep the stream open after the past events; a pause of this length marks their end.
-const QUIET: Duration = Duration::from_secs(2);
 /// How often the leader is looked up. A former leader keeps its stream open, but has no more events.
 const CHECK_LEADER_EVERY: Duration = Duration::from_secs(2);
 
@@ -70,9 +68,7 @@ pub async fn run(options: Events, context: &Context) -> Outcome {
         return follow_leader(&api, source, stream, context.format, is_selected).await;
     }
     let mut events = Vec::new();
-    while events.len() < recent.into()
-        && let Some(event) = timeout(QUIET, stream.next()).await.unwrap_or(Ok(None))?
-    {
+    while let Some(event) = stream.next_event().await? {
         events.push(event);
     }
     events.retain(is_selected);
@@ -96,7 +92,7 @@ async fn follow_leader(
         // A new connection starts with past events, some of which were printed.
         let printed_ms = newest_ms;
         let printing = async {
-            while let Ok(Some(event)) = stream.next().await {
+            while let Ok(Some(event)) = stream.next_event().await {
                 let at_ms = header(&event).at_ms;
                 if is_selected(&event) && at_ms.is_none_or(|at_ms| at_ms > printed_ms) {
                     newest_ms = newest_ms.max(at_ms.unwrap_or_default());

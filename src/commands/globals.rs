@@ -10,7 +10,7 @@ const ALL: [&str; 5] = [OUTPUT, "controller", "ca_file", "token_file", DATA_DIR]
 fn used_by(command: &str) -> Option<&'static [&'static str]> {
     Some(match command {
         "controller" | "relay" | "edge" | "completion" | "manual" => &[],
-        "config" | "bench" => &[OUTPUT],
+        "config" => &[OUTPUT],
         "init" | "join" => &[DATA_DIR],
         "up" | "lab" | "key token" | "node status" => &[OUTPUT, DATA_DIR],
         _ => return None,

@@ -8,7 +8,7 @@ use longspan_api::{
     BindRequest, KeySettings, NewSigningKey, RevokeRequest, SigningKey, SigningKeyRequest,
 };
 use longspan_command::{
-    Context, Failure, Outcome, block_on, http::escape, jwt_keys, output, table, text_file,
+    Context, Failure, Outcome, http::escape, jwt_keys, output, table, text_file,
 };
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ pub enum Verb {
         /// The tenant
         #[arg(long)]
         tenant: String,
-        /// Bind it even if older edges are connected, which then refuse its tokens
+        /// Has no effect
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -95,7 +95,7 @@ pub struct Create {
     owner: Owner,
 }
 
-pub fn run(verb: Verb, context: &Context) -> Outcome {
+pub async fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
         Verb::Create(Create {
             id: Some(id),
@@ -105,17 +105,17 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
             file,
             ..
         }) => create_in_file(&file.path(context)?, &id, context),
-        Verb::Create(options) => block_on(create_in_store(options, context)),
+        Verb::Create(options) => create_in_store(options, context).await,
         Verb::Ls {
             file,
             stored: false,
             tenant: None,
         } => list_file(&file.path(context)?, context),
-        Verb::Ls { tenant, .. } => block_on(async {
+        Verb::Ls { tenant, .. } => {
             let path = changes::with_query("/keys", &[("tenant", tenant.as_deref())]);
             let json = context.api()?.get(&path).await?;
             printable::show(context.format, json, list_stored)
-        }),
+        }
         Verb::Bind {
             id,
             tenant,
@@ -129,13 +129,13 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
                 force,
                 owner: owner.name(),
             };
-            block_on(changes::apply(context, &path, &body, &done))
+            changes::apply(context, &path, &body, &done).await
         }
         Verb::Set {
             id,
             server_api,
             owner,
-        } => block_on(async {
+        } => {
             let body = KeySettings {
                 server_api: server_api == Some(true),
                 owner: owner.name(),
@@ -143,15 +143,15 @@ pub fn run(verb: Verb, context: &Context) -> Outcome {
             let path = format!("/keys/{}/settings", escape(&id));
             let json = context.api()?.send(&path, &body).await?;
             printable::show(context.format, json, |key| list_stored(vec![key]))
-        }),
+        }
         Verb::Revoke { id, owner } => {
             let path = format!("/keys/{}/revoke", escape(&id));
             let (owner, done) = (owner.name(), format!("{id}: revoked"));
             let body = RevokeRequest { owner };
-            block_on(changes::apply(context, &path, &body, &done))
+            changes::apply(context, &path, &body, &done).await
         }
         Verb::Token(options) => access_tokens::run(&options, context),
-        Verb::Stream(verb) => block_on(stream_keys::run(verb, context)),
+        Verb::Stream(verb) => stream_keys::run(verb, context).await,
     }
 }
 

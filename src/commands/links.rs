@@ -21,9 +21,6 @@ use super::{
     overrides::{self, Intent, Ttl, show_change},
 };
 
-/// The packet loss that viewers notice on a long link. As in the dashboard.
-const LOSSY: f64 = 0.02;
-
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// List links with their measurements, one row per direction and network
@@ -269,13 +266,9 @@ pub fn delivery_text(from: &str, to: &str, net: &str, Delivery { mode, why }: &D
     )
 }
 
-/// The state of a link that is up. For older nodes, which report none, it follows from the packet loss.
+/// A link that has no reported state counts as healthy.
 pub fn state(link: &LinkMetrics) -> LinkState {
-    match &link.state {
-        Some(state) => state.clone(),
-        None if link.loss >= Some(LOSSY) => LinkState::Lossy,
-        None => LinkState::Ok,
-    }
+    link.state.clone().unwrap_or(LinkState::Ok)
 }
 
 /// The state with what else is unusual, such as `policed,overloaded`.

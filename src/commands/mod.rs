@@ -3,6 +3,7 @@
 mod access_tokens;
 mod api_tokens;
 mod audit;
+mod backbone_version;
 mod capacity;
 mod cdn;
 mod changes;
@@ -21,7 +22,6 @@ mod globals;
 mod impact;
 mod key_file;
 mod keys;
-mod lab;
 mod links;
 mod messages;
 mod node_status;
@@ -57,7 +57,8 @@ use std::{env, ffi::OsString, path::PathBuf, process::exit};
 
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use clap_complete::Shell;
-use longspan_command::{Context, Failure, Outcome, Role, block_on, output};
+use futures_util::future::LocalBoxFuture;
+use longspan_command::{Context, Failure, Outcome, Role, block_on, lab, output};
 
 use crate::{join, netcheck, role, top, up};
 
@@ -91,6 +92,7 @@ enum Verb {
     /// Run an edge
     Edge(role::Options),
     Status(status::Options),
+    Version(backbone_version::Options),
     Capacity(capacity::Options),
     Events(events::Events),
     Usage(usage::Options),
@@ -162,15 +164,9 @@ enum Verb {
     /// Manage API tokens, which give a person or an application a role
     #[command(subcommand)]
     ApiToken(api_tokens::Verb),
-    /// Inject faults into the emulated network of `up`, or run any program in one
+    /// Inject faults into the emulated network of `up` or of a lab
     #[command(subcommand)]
     Lab(lab::Verb),
-    /// Run benchmarks on this machine
-    #[cfg(feature = "bench")]
-    Bench(longspan_bench::Bench),
-    /// Run benchmarks (not in this build)
-    #[cfg(not(feature = "bench"))]
-    Bench(lab::NotBuilt),
     /// Validate and inspect configuration files
     #[command(subcommand)]
     Config(configs::Verb),
@@ -242,56 +238,58 @@ fn named_command(args: impl IntoIterator<Item = OsString>) -> String {
 /// Runs the command.
 pub fn run(cli: Cli) -> Outcome {
     let context = &cli.context;
-    match cli.verb {
-        Verb::Up(options) => up::run(&options, context),
-        Verb::Init(init) => join::init::run(&init, context),
-        Verb::Token(verb) => block_on(tokens::run(verb, context)),
-        Verb::Join(join) => join::run(&join, context),
-        Verb::Controller(options) => role::run(Role::Controller, &options),
-        Verb::Relay(options) => role::run(Role::Relay, &options),
-        Verb::Edge(options) => role::run(Role::Edge, &options),
-        Verb::Capacity(options) => block_on(capacity::run(options, context)),
-        Verb::Status(options) => block_on(status::run(options, context)),
-        Verb::Events(options) => block_on(events::run(options, context)),
-        Verb::Tariff(verb) => block_on(tariffs::run(verb, context)),
-        Verb::Usage(options) => block_on(usage::run(options, context)),
-        Verb::Node(verb) => block_on(nodes::run(verb, context)),
-        Verb::Link(verb) => block_on(links::run(verb, context)),
-        Verb::Room(verb) => block_on(rooms::run(verb, context)),
-        Verb::Tenant(verb) => block_on(tenants::run(verb, context)),
-        Verb::Participant(verb) => block_on(participants::run(verb, context)),
-        Verb::Erasure(verb) => block_on(erasures::run(verb, context)),
-        Verb::Stream(verb) => block_on(streams::run(verb, context)),
-        Verb::Message(verb) => block_on(messages::run(verb, context)),
-        Verb::Recording(verb) => block_on(recordings::run(verb, context)),
-        Verb::Deck(verb) => block_on(decks::run(verb, context)),
-        Verb::Restream(verb) => block_on(restreams::run(verb, context)),
-        Verb::Cdn(verb) => block_on(cdn::run(verb, context)),
-        Verb::Webhook(verb) => block_on(webhooks::run(verb, context)),
-        Verb::ApiToken(verb) => block_on(api_tokens::run(verb, context)),
-        Verb::Route(verb) => block_on(routes::run(verb, context)),
-        Verb::Override(verb) => block_on(overrides::run(verb, context)),
-        Verb::Audit(verb) => block_on(audit::run(verb, context)),
-        Verb::Class(verb) => block_on(classes::run(verb, context)),
-        Verb::Store(verb) => block_on(recovery::store(verb, context)),
-        Verb::Database(verb) => block_on(database::run(verb, context)),
-        Verb::Netcheck(netcheck) => block_on(netcheck::run(&netcheck, context)),
-        Verb::Top(top) => block_on(top::run(&top, context)),
-        Verb::Key(verb) => keys::run(verb, context),
-        Verb::Lab(verb) => lab::run(verb, context),
-        #[cfg(feature = "bench")]
-        Verb::Bench(bench) => longspan_bench::run(&bench, context),
-        #[cfg(not(feature = "bench"))]
-        Verb::Bench(_) => Err(lab::not_built()),
-        Verb::Config(verb) => configs::run(verb, context),
+    let asynchronous: LocalBoxFuture<Outcome> = match cli.verb {
+        Verb::Up(options) => return up::run(&options, context),
+        Verb::Init(init) => return join::init::run(&init, context),
+        Verb::Token(verb) => Box::pin(tokens::run(verb, context)),
+        Verb::Join(join) => return join::run(&join, context),
+        Verb::Controller(options) => return role::run(Role::Controller, &options),
+        Verb::Relay(options) => return role::run(Role::Relay, &options),
+        Verb::Edge(options) => return role::run(Role::Edge, &options),
+        Verb::Capacity(options) => Box::pin(capacity::run(options, context)),
+        Verb::Status(options) => Box::pin(status::run(options, context)),
+        Verb::Version(options) => Box::pin(backbone_version::run(options, context)),
+        Verb::Events(options) => Box::pin(events::run(options, context)),
+        Verb::Tariff(verb) => Box::pin(tariffs::run(verb, context)),
+        Verb::Usage(options) => Box::pin(usage::run(options, context)),
+        Verb::Node(verb) => Box::pin(nodes::run(verb, context)),
+        Verb::Link(verb) => Box::pin(links::run(verb, context)),
+        Verb::Room(verb) => Box::pin(rooms::run(verb, context)),
+        Verb::Tenant(verb) => Box::pin(tenants::run(verb, context)),
+        Verb::Participant(verb) => Box::pin(participants::run(verb, context)),
+        Verb::Erasure(verb) => Box::pin(erasures::run(verb, context)),
+        Verb::Stream(verb) => Box::pin(streams::run(verb, context)),
+        Verb::Message(verb) => Box::pin(messages::run(verb, context)),
+        Verb::Recording(verb) => Box::pin(recordings::run(verb, context)),
+        Verb::Deck(verb) => Box::pin(decks::run(verb, context)),
+        Verb::Restream(verb) => Box::pin(restreams::run(verb, context)),
+        Verb::Cdn(verb) => Box::pin(cdn::run(verb, context)),
+        Verb::Webhook(verb) => Box::pin(webhooks::run(verb, context)),
+        Verb::ApiToken(verb) => Box::pin(api_tokens::run(verb, context)),
+        Verb::Route(verb) => Box::pin(routes::run(verb, context)),
+        Verb::Override(verb) => Box::pin(overrides::run(verb, context)),
+        Verb::Audit(verb) => Box::pin(audit::run(verb, context)),
+        Verb::Class(verb) => Box::pin(classes::run(verb, context)),
+        Verb::Store(verb) => Box::pin(recovery::store(verb, context)),
+        Verb::Database(verb) => Box::pin(database::run(verb, context)),
+        Verb::Netcheck(netcheck) => {
+            Box::pin(async move { netcheck::run(&netcheck, context).await })
+        }
+        Verb::Top(top) => Box::pin(async move { top::run(&top, context).await }),
+        Verb::Key(verb) => Box::pin(keys::run(verb, context)),
+        Verb::Lab(verb) => Box::pin(lab::run(verb, context)),
+        Verb::Config(verb) => Box::pin(configs::run(verb, context)),
         Verb::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut command(), "longspan", &mut script);
-            output::print(&String::from_utf8_lossy(&script))
+            return output::print(&String::from_utf8_lossy(&script));
         }
-        Verb::Manual { folder } => clap_mangen::generate_to(command(), &folder)
-            .map_err(|error| Failure::failed(format!("{}: {error}", folder.display()))),
-    }
+        Verb::Manual { folder } => {
+            return clap_mangen::generate_to(command(), &folder)
+                .map_err(|error| Failure::failed(format!("{}: {error}", folder.display())));
+        }
+    };
+    block_on(asynchronous)
 }
 
 #[cfg(test)]
@@ -350,21 +348,6 @@ mod tests {
             (&["node", "show", "link"], "longspan node show"),
         ] {
             assert_eq!(named_command(args.iter().map(OsString::from)), command);
-        }
-    }
-
-    #[cfg(not(feature = "bench"))]
-    #[test]
-    fn a_build_without_benches_says_so() {
-        for args in [
-            &["bench"][..],
-            &["lab", "selftest"],
-            &["bench", "--help"],
-            &["lab", "run", "--regions", "hk,sg", "--", "ls", "-l"],
-        ] {
-            let line = ["longspan"].iter().chain(args);
-            let failure = run(try_parse(line).expect("any arguments")).expect_err("none");
-            assert!(failure.to_string().contains("no benchmarks"), "{failure}");
         }
     }
 }

@@ -107,7 +107,7 @@ async fn fetch(address: SocketAddr) -> Outcome<Status> {
         .and_then(|debug| parse(&debug));
     status.ok_or_else(|| {
         Failure::failed(format!(
-            "{address} is not the admin listener of a relay or edge of 0.5.0 or later"
+            "{address} is not the admin listener of a relay or edge"
         ))
     })
 }
@@ -173,7 +173,7 @@ fn outlook(autonomy: &AutonomyStatus) -> String {
         autonomy.remaining_s,
     ) {
         (None, ..) => "the node has no snapshot",
-        (_, 0, _) => "controller.snapshot_max_age is 0, or an older node or controller runs",
+        (_, 0, _) => "controller.snapshot_max_age is 0",
         (.., 0) => "the snapshot is older than controller.snapshot_max_age",
         (.., left) => return format!("start without a controller for another {}", duration(left)),
     };
@@ -221,10 +221,5 @@ mod tests {
                 age > OVERDUE_S
             );
         }
-    }
-
-    #[test]
-    fn an_older_node_is_not_shown_as_cut_off() {
-        assert_eq!(shown(Value::Null), None);
     }
 }

@@ -106,7 +106,7 @@ pub async fn create(options: Create, context: &Context) -> Outcome {
         reason: options.audit.reason,
         owner: options.audit.owner.name(),
     };
-    let json = changes::send_settings(context, "/rooms", &body).await?;
+    let json = context.api()?.send("/rooms", &body).await?;
     output::show(context.format, &json, |Room { room, .. }| {
         format!("{room}: created\n")
     })?;

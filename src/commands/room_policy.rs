@@ -17,7 +17,7 @@ use super::{impact, overrides::Owner, wait::POLL_INTERVAL};
 /// Settings that you omit keep their values. Retention is capped at the limits of the room's placement group.
 /// The room does not have to exist yet: the policy takes effect with its first message.
 ///
-/// Mode and residency also apply to live streams, once all nodes run this release.
+/// Mode and residency also apply to live streams.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("setting").multiple(true)))]
 #[command(group(ArgGroup::new("intent").multiple(true).args(["reason", "dry_run"])))]
@@ -104,11 +104,7 @@ pub async fn run(policy: Policy, context: &Context) -> Outcome {
         return context.show(&path, policy.watch, show).await;
     };
     let started = Instant::now();
-    let mut json = match policy.unlock_residency {
-        // `send` leaves false values out.
-        true => api.post(&path, &serde_json::json!(body)).await?,
-        false => api.send(&path, &body).await?,
-    };
+    let mut json = api.send(&path, &body).await?;
     if policy.dry_run {
         return impact::show_dry_run(context, &json);
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use longspan_api::{Cause, Diagnosis};
 use longspan_command::{Context, Outcome, output, table};
 
-use super::{printable, room_name::Name};
+use super::{printable, room_name::Name, usage::date};
 
 const DAY_S: i64 = 86_400;
 /// The viewers in the table. JSON has more.
@@ -99,28 +99,12 @@ fn time(text: &str, now: SystemTime) -> Result<u64, String> {
 }
 
 fn clock_time(text: &str, now_s: i64) -> Option<i64> {
-    let seconds = |date: &str, time: &str| {
-        let padding = if time.len() == "19:12".len() {
-            ":00"
-        } else {
-            ""
-        };
-        let time = humantime::parse_rfc3339(&format!("{date}T{time}{padding}Z")).ok()?;
-        Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64)
-    };
-    let of_day = |time: &str| seconds("1970-01-01", time);
-    let (date, time) = text
-        .split_once(['T', ' '])
-        .map_or((None, text), |(date, time)| (Some(date), time));
-    let (time, offset_s) = match (time.split_once('+'), time.split_once('-')) {
-        (Some((time, east)), _) => (time, of_day(east)?),
-        (_, Some((time, west))) => (time, -of_day(west)?),
-        _ => (time.strip_suffix('Z').unwrap_or(time), 0),
-    };
-    Some(match date {
-        Some(date) => seconds(date, time)? - offset_s,
-        None => now_s - (now_s - of_day(time)? + offset_s).rem_euclid(DAY_S),
-    })
+    let seconds = |text: &str| Some(date(text)?.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64);
+    match text.find(':')? {
+        // A time of day is the same on every date. On this one, no offset leads to a time before 1970.
+        2 => Some(now_s - (now_s - seconds(&format!("1970-01-02T{text}"))?).rem_euclid(DAY_S)),
+        _ => seconds(text),
+    }
 }
 
 #[cfg(test)]

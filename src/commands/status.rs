@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{
-    Capacity, Controller, Controllers, Database, DatabaseState, Erasure, Group, GroupState,
-    LimitUsage, Link, LinkState, Node, NodeState, Outages, OverrideKind, RecordingState,
-    Recordings, Role, Room, SigningKey, Spending, Transport, Webhook,
+    BackboneVersion, Capacity, Controller, Controllers, Database, DatabaseState, Erasure, Group,
+    GroupState, LimitUsage, Link, LinkState, Node, NodeState, Outages, OverrideKind,
+    RecordingState, Recordings, Role, Room, SigningKey, Spending, Transport, Webhook,
 };
 use longspan_clock::unix_ms;
 use longspan_command::{
@@ -21,6 +21,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{
+    backbone_version,
     cost::tenths,
     erasures, links, nodes,
     on_time::OnTime,
@@ -51,7 +52,6 @@ pub struct Options {
 #[derive(Debug, Default, Serialize)]
 struct Status {
     leader: Option<String>,
-    /// Empty if the controller is too old to list them.
     controllers: Vec<Controller>,
     /// These three are null without a leader.
     nodes: Option<NodeCounts>,
@@ -61,6 +61,8 @@ struct Status {
     on_time: Option<OnTime>,
     /// The newest first. Empty without a leader.
     versions: Versions,
+    /// Null without a leader, and with one of release 0.9.0.
+    backbone: Option<BackboneVersion>,
     /// The worst first.
     problems: Vec<Problem>,
 }
@@ -107,16 +109,12 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
     let api = context.api()?;
     let show = async || {
         let mut status = Status::default();
-        match api.read("/controllers").await {
-            Ok(controllers) => status.add_controllers(controllers),
-            Err(why) if why.kind == Kind::NotFound => {}
-            Err(why) => return Err(why),
-        }
+        status.add_controllers(api.read("/controllers").await?);
         let result = status.add_backbone(&api).await;
         match &result {
             Ok(()) => {
                 status.check_keys(api.read("/keys").await);
-                // Older controllers have none, and only administrators may list them.
+                // Only administrators may list them.
                 status.check_webhooks(api.read("/webhooks").await.unwrap_or_default());
                 status.check_limits(api.read("/limits").await.unwrap_or_default());
                 status.check_scaling(api.read("/capacity?ahead_s=0").await.unwrap_or_default());
@@ -182,8 +180,6 @@ impl Status {
                 self.report(Severity::Warning, &format!("controller {id}"), message);
             }
         }
-        let lacks = all.controllers.iter().map(|it| (&*it.id, &it.lacks));
-        self.check_features("controller", lacks);
         (self.leader, self.controllers) = (all.leader, all.controllers);
     }
 
@@ -195,15 +191,13 @@ impl Status {
                 api.read("/rooms"),
                 api.read("/groups")
             )?;
-        // An older controller does not know them.
         let cut_off = self.check_outages(api.read("/outages").await.unwrap_or_default());
         let is_cut_off = |id: &str| cut_off.iter().any(|node| node == id);
         let reached = nodes.iter().filter(|node| !is_cut_off(&node.info.id));
         reached.for_each(|node| self.check_node(node));
         self.on_time = OnTime::of(&nodes);
         self.check_nets(&nodes);
-        let lacks = nodes.iter().map(|it| (it.info.id.as_str(), &it.info.lacks));
-        self.check_features("node", lacks);
+        self.check_backbone_version(api.read("/version").await);
         self.check_versions(&nodes);
         let with_role = |role| nodes.iter().filter(|it| it.info.role == role).count();
         self.nodes = Some(NodeCounts {
@@ -326,6 +320,29 @@ impl Status {
         }
     }
 
+    fn check_backbone_version(&mut self, backbone: Outcome<BackboneVersion>) {
+        let backbone = match backbone {
+            Ok(backbone) => backbone,
+            // A leader of the previous release (`release_0_9`) has no such route.
+            Err(why) if why.kind == Kind::NotFound => return,
+            Err(why) => return self.report(Severity::Warning, "version", why.to_string()),
+        };
+        for node in &backbone.behind {
+            let severity = match backbone_version::is_refused(&backbone, node) {
+                true => Severity::Critical,
+                false => Severity::Warning,
+            };
+            let message = backbone_version::consequence(&backbone, node);
+            self.report(severity, &format!("{} {}", node.kind, node.name), message);
+        }
+        if let Some(hold) = &backbone.hold {
+            let (version, held) = (&backbone.version, backbone_version::held_by(hold));
+            let message = format!("{version} is {held}; end that with longspan version release");
+            self.report(Severity::Info, "version", message);
+        }
+        self.backbone = Some(backbone);
+    }
+
     fn check_versions(&mut self, nodes: &[Node]) {
         let controllers = self.controllers.iter();
         self.versions = Versions::new(
@@ -334,27 +351,13 @@ impl Status {
                 .iter()
                 .map(|node| (node.info.id.as_str(), &*node.info.version)),
         );
+        // Those that are behind the backbone's target have been reported one by one.
+        let backbone = self.backbone.as_ref();
+        if backbone.is_some_and(|backbone| !backbone.behind.is_empty()) {
+            return;
+        }
         for warning in self.versions.warnings() {
             self.report(Severity::Warning, "version", warning);
-        }
-    }
-
-    /// One problem for each feature, with the nodes or controllers whose version lacks it.
-    fn check_features<'a>(
-        &mut self,
-        kind: &str,
-        all: impl Iterator<Item = (&'a str, &'a Vec<String>)>,
-    ) {
-        let mut older: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for (id, lacks) in all {
-            for feature in lacks {
-                older.entry(feature).or_default().push(id);
-            }
-        }
-        for (feature, ids) in older {
-            let (count, ids) = (counted(ids.len(), &format!("older {kind}")), listed(&ids));
-            let message = format!("held back by {count}; upgrade {ids}");
-            self.report(Severity::Warning, &format!("feature {feature}"), message);
         }
     }
 
@@ -455,8 +458,6 @@ impl Status {
     fn check_keys(&mut self, keys: Outcome<Vec<SigningKey>>) {
         let keys = match keys {
             Ok(keys) => keys,
-            // An older controller stores no keys.
-            Err(why) if why.kind == Kind::NotFound => return,
             Err(why) => return self.report(Severity::Warning, "signing keys", why.to_string()),
         };
         // A new backbone has one unbound key, and no other key's rooms that it could enter.
@@ -549,10 +550,12 @@ impl Status {
             true => "; streams from behind the partition are not counted",
             false => "",
         };
+        let backbone = self.backbone.as_ref();
+        let backbone = backbone.map(|backbone| format!("; backbone {}", backbone.version));
         let summary = fields! {
             "Controllers" => output::join(controllers, ", "),
             "Nodes" => nodes,
-            "Versions" => escaped(&self.versions.summary()),
+            "Versions" => escaped(&(self.versions.summary() + &backbone.unwrap_or_default())),
             "Links" => links,
             "Rooms" => rooms,
             "On time" => self.on_time.as_ref().map(|share| format!("{share}{uncounted}")),

@@ -5,7 +5,7 @@ use longspan_api::{QuotaChange, RemoveTenantRequest, Tenant, TenantRequest};
 use longspan_command::{Context, Failure, Outcome, Watch, fields, http::escape, output, table};
 
 use super::{
-    changes::{self, Audit, PolicyOptions},
+    changes::{Audit, PolicyOptions},
     erasures, impact,
     room_policy::paths_text,
 };
@@ -133,7 +133,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     let path = |tenant: &str| format!("/tenants/{}", escape(tenant));
     match verb {
         Verb::Create(settings) => {
-            let json = changes::send_settings(context, "/tenants", &settings.request()).await?;
+            let json = context.api()?.send("/tenants", &settings.request()).await?;
             impact::warn(&json);
             output::show(context.format, &json, show)
         }
@@ -161,7 +161,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                     "nothing to change; see longspan tenant set --help",
                 ));
             }
-            let json = changes::send_settings(context, &path, &body).await?;
+            let json = context.api()?.send(&path, &body).await?;
             if dry_run {
                 return impact::show_dry_run(context, &json);
             }

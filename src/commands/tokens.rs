@@ -108,7 +108,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 lon: at.map(|(_, lon)| lon),
                 ttl_s: Some(ttl.as_secs_f64()),
                 uses: Some(uses),
-                ephemeral: Some(ephemeral),
+                ephemeral: ephemeral.then_some(true),
                 remove_after_s: remove_after.map(|after| after.as_secs_f64()),
                 tenant,
                 serves,

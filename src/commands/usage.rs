@@ -1,7 +1,8 @@
 //! `longspan usage`
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use chrono::DateTime;
 use clap::Args;
 use longspan_api::{UsageGrouping, UsageReport, UsageRow};
 use longspan_command::{Context, Outcome, output, table};
@@ -144,16 +145,9 @@ pub(super) fn date(text: &str) -> Option<SystemTime> {
     let rest = EPOCH
         .get(local.len()..)
         .filter(|it| !it.starts_with(char::is_numeric));
-    let local = humantime::parse_rfc3339_weak(&format!("{local}{}", rest?)).ok()?;
-    if sign.is_none() {
-        return Some(local);
-    }
-    let ahead = humantime::parse_rfc3339(&format!("1970-01-01T{}:00Z", &offset[1..])).ok()?;
-    let ahead = ahead.duration_since(UNIX_EPOCH).ok()?;
-    match offset.starts_with('+') {
-        true => local.checked_sub(ahead),
-        false => local.checked_add(ahead),
-    }
+    let offset = if sign.is_some() { offset } else { "Z" };
+    let time = DateTime::parse_from_rfc3339(&format!("{local}{}{offset}", rest?)).ok()?;
+    Some(UNIX_EPOCH + Duration::from_secs(time.timestamp().try_into().ok()?))
 }
 
 #[cfg(test)]

@@ -254,8 +254,6 @@ pub struct ControllerNode {
     pub large_backbone: Option<f64>,
     /// How long nodes start classes without a controller.
     pub snapshot_max_age: Option<String>,
-    /// The tenant `default` begins with the settings of a new tenant.
-    pub new_default_tenant: Option<bool>,
 }
 
 /// `[store]`
@@ -491,7 +489,7 @@ pub struct Auth {
     pub open: bool,
     /// The file with the keys of users' tokens ([`longspan_command::jwt_keys`]).
     pub jwt_keys: Option<PathBuf>,
-    /// The controllers keep that file up to date.
+    /// The keys come from the controllers, and that file is not read.
     pub renew: bool,
     /// The controllers' secrets are kept in the data directory.
     pub save_secrets: bool,
@@ -517,7 +515,7 @@ impl Default for Auth {
             renew: false,
             save_secrets: true,
             encryption_key: None,
-            streams_end: false,
+            streams_end: true,
             tenant: None,
             webhook: None,
             webhook_timeout_s: 2.0,

@@ -1,12 +1,16 @@
 //! Values that have the right type but cannot work, in the configuration and in the flags of `init` and `join`.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::{
+    cell::Cell,
+    net::{IpAddr, Ipv6Addr, SocketAddr},
+};
 
 use longspan_command::Role;
 use longspan_proto::ids::Net;
 use rustls::pki_types::ServerName;
 use toml::Value;
 use tracing::level_filters::LevelFilter;
+use url::{Host, ParseError, SyntaxViolation, Url};
 
 /// The longest text, in bytes, and the most addresses that a controller accepts from a node.
 const MAX_TEXT: usize = 512;
@@ -215,24 +219,41 @@ fn device(text: &str) -> Checked {
 }
 
 fn url(text: &str, schemes: [&str; 2]) -> Checked {
+    use SyntaxViolation::{Backslash, C0SpaceIgnored, ExpectedDoubleSlash, TabOrNewlineIgnored};
+    const PORT: &str = "the port must be between 1 and 65535";
     let [one, other] = schemes;
-    let is_known = |scheme: &str| schemes.iter().any(|it| it.eq_ignore_ascii_case(scheme));
-    let (_, rest) = text
-        .split_once("://")
-        .filter(|(scheme, _)| is_known(scheme))
-        .ok_or_else(|| format!("expected a URL that starts with {one}:// or {other}://"))?;
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let address = authority.rsplit('@').next().unwrap_or_default();
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, port)) if !address.ends_with(']') => (host, port),
-        _ => (address, ""),
+    // The text is used as it is written, so what only the parser would repair is an error.
+    let repaired = Cell::new(None);
+    let note = |it| {
+        if matches!(
+            it,
+            Backslash | C0SpaceIgnored | ExpectedDoubleSlash | TabOrNewlineIgnored
+        ) {
+            repaired.set(Some(it));
+        }
     };
-    let ipv6 = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-    // A link-local address has its zone after `%`.
-    let ipv6 = ipv6.and_then(|it| it.split('%').next()?.parse::<Ipv6Addr>().ok());
-    require(ipv6.is_some() || is_name(host), "the URL has no valid host")?;
-    let is_port = port.is_empty() || port.parse::<u16>().is_ok_and(|port| port != 0);
-    require(is_port, "the port must be between 1 and 65535")
+    let url = match Url::options()
+        .syntax_violation_callback(Some(&note))
+        .parse(text)
+    {
+        Ok(url) if schemes.contains(&url.scheme()) => url,
+        Ok(_) | Err(ParseError::RelativeUrlWithoutBase) => {
+            return Err(format!(
+                "expected a URL that starts with {one}:// or {other}://"
+            ));
+        }
+        Err(ParseError::InvalidPort) => return Err(PORT.into()),
+        Err(why) => return Err(format!("the URL has no valid host: {why}")),
+    };
+    if let Some(violation) = repaired.get() {
+        return Err(format!("invalid URL: {violation}"));
+    }
+    let has_host = match Host::parse(url.host_str().unwrap_or_default()) {
+        Ok(Host::Domain(name)) => is_name(&name),
+        address => address.is_ok(),
+    };
+    require(has_host, "the URL has no valid host")?;
+    require(url.port() != Some(0), PORT)
 }
 
 /// A URL that is advertised, and to which paths are appended.
@@ -256,4 +277,34 @@ fn log_filter(text: &str) -> Checked {
         text.split(',').any(selects_something),
         "nothing would be logged; use error, warn, info, debug or trace",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_is_refused_with_the_cause() {
+        for text in [
+            "https://a",
+            "HTTP://u:p@[::1]:80/x?y",
+            "https://香港.example",
+        ] {
+            assert_eq!(url(text, HTTP), Ok(()), "{text}");
+        }
+        assert_eq!(url("rtmp://192.0.2.1:1935", RTMP), Ok(()));
+        for (text, cause) in [
+            ("a:7440", "starts with https://"),
+            ("a", "starts with https://"),
+            ("https://", "no valid host"),
+            ("https://a,b", "no valid host"),
+            ("https://a:0", "the port"),
+            ("https://a:65536", "the port"),
+            ("https:a", "invalid URL"),
+            ("https://a ", "invalid URL"),
+        ] {
+            let why = url(text, HTTP).expect_err(text);
+            assert!(why.contains(cause), "{text}: {why}");
+        }
+    }
 }

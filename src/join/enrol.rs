@@ -1,12 +1,12 @@
 //! Brings the token and a request for a certificate to the controller that leads.
 
-use longspan_command::{Failure, Outcome};
+use longspan_command::{Failure, Outcome, block_on};
 use longspan_proto::{
     LEADER_METADATA,
     control::{EnrolReply, EnrolRequest, enrolment_client::EnrolmentClient},
+    release_0_9, version,
 };
 use rcgen::{CertificateParams, KeyPair};
-use tokio::runtime::Runtime;
 use tonic::{Code, Status};
 
 use super::{Join, trust::Address};
@@ -14,7 +14,6 @@ use crate::channel::{connect, why};
 
 /// Asks for a certificate; `key` is the node's private key, PEM.
 pub fn ask(address: &Address, ca: &str, join: &Join, key: &str) -> Outcome<EnrolReply> {
-    let runtime = Runtime::new().map_err(Failure::failed)?;
     let key = KeyPair::from_pem(key).map_err(Failure::failed)?;
     let csr = CertificateParams::new(Vec::new())
         .and_then(|params| params.serialize_request(&key))
@@ -28,9 +27,10 @@ pub fn ask(address: &Address, ca: &str, join: &Join, key: &str) -> Outcome<Enrol
             .map(ToString::to_string)
             .unwrap_or_default(),
         hosts: join.advertise.iter().cloned().collect(),
-        features: longspan_proto::features::announced(),
+        version: version::RELEASE.to_owned(),
+        features: release_0_9::NODE_FEATURES,
     };
-    runtime.block_on(async {
+    block_on(async {
         let refused = match send(&address.url, ca, &request).await? {
             Ok(reply) => return Ok(reply),
             Err(refused) => refused,

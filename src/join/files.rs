@@ -129,7 +129,7 @@ pub fn write(folder: &Folder, reply: &EnrolReply, join: &Join) -> Outcome<Node> 
     if join.csr.is_none() {
         folder.write(CERTIFICATE, &reply.certificate)?;
     }
-    if !reply.user_keys.is_empty() {
+    if reply.controller.is_some() && !reply.user_keys.is_empty() {
         let file = folder.file("jwt-keys.toml");
         write_private(&file, reply.user_keys.as_bytes())?;
         // Older than all that controllers send, whatever this machine's clock says.
@@ -256,17 +256,14 @@ fn edge(reply: &EnrolReply, host: &str, join: &Join) -> Outcome<Table> {
     table.insert("webrtc".to_owned(), webrtc.into());
     if !reply.user_keys.is_empty() {
         let auth = section([
+            // Only for a rollback (`release_0_9`), whose edges keep the keys in this file.
             ("jwt_keys", "jwt-keys.toml".into()),
             ("renew", true.into()),
-            ("streams_end", true.into()),
         ]);
         table.insert("auth".to_owned(), auth.into());
     }
     if !reply.tenant.is_empty() {
-        let auth = section([
-            ("tenant", reply.tenant.clone().into()),
-            ("streams_end", true.into()),
-        ]);
+        let auth = section([("tenant", reply.tenant.clone().into())]);
         table.insert("auth".to_owned(), auth.into());
     }
     if let Some(tls) = UserTls::open(join, Role::Edge)? {

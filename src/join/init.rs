@@ -96,10 +96,7 @@ pub fn run(init: &Init, context: &Context) -> Outcome {
     if jwt_keys::read(&keys)?.is_empty() {
         jwt_keys::create(&keys, KEY_ID)?;
     }
-    let mut table = files::controller(&init.name, host, store, init.admin_listen, true)?;
-    if let Some(toml::Value::Table(own)) = table.get_mut("controller") {
-        own.insert("new_default_tenant".to_owned(), true.into());
-    }
+    let table = files::controller(&init.name, host, store, init.admin_listen, true)?;
     let config = folder.write_config(Role::Controller, &table)?;
     let https = Document::load(&config, Some(Role::Controller), &[])?;
     let https = https.parse::<config::Controller>()?.controller.https_listen;

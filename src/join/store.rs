@@ -5,10 +5,11 @@ use std::{
     time::Duration,
 };
 
-use longspan_command::{Failure, Outcome, jwt_keys::write_private, local::files::section};
+use longspan_command::{
+    Failure, Outcome, block_on, jwt_keys::write_private, local::files::section,
+};
 use longspan_proto::control::ControllerSecrets;
 use longspan_store::etcd::{self, Fault};
-use tokio::runtime::Runtime;
 use toml::{Table, Value};
 
 use crate::{config, role};
@@ -121,8 +122,7 @@ fn absolute(file: &Path) -> Outcome<Value> {
 /// Asks each member once. One that is away is waited for by the controller; any other fault would stay.
 fn try_out(store: &Table) -> Outcome {
     let etcd: config::Etcd = store.clone().try_into().map_err(Failure::usage)?;
-    let runtime = Runtime::new().map_err(Failure::failed)?;
-    runtime.block_on(async {
+    block_on(async {
         let store = etcd::Etcd::open(role::etcd::convert(etcd), PATIENCE).await;
         for fault in store.map_err(Failure::usage)?.try_out().await {
             match fault {

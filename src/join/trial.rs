@@ -7,14 +7,11 @@ use std::{
 
 use hyper::Method;
 use longspan_command::{
-    Failure, Outcome, Role, http,
+    Failure, Outcome, Role, block_on, http,
     local::child::{Child, Spec},
 };
 use serde_json::Value;
-use tokio::{
-    runtime::Runtime,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use super::{Node, files::Folder};
 use crate::config::{self, Document};
@@ -43,8 +40,7 @@ pub fn run(node: &Node, folder: &Folder) -> Outcome {
     let mut spec = Spec::node(node.id.clone(), node.role, listen, folder.path());
     spec.set("admin.listen", listen);
     spec.args.push("--trial".into());
-    let runtime = Runtime::new().map_err(Failure::failed)?;
-    runtime.block_on(async {
+    block_on(async {
         let child = Child::spawn(spec)?;
         let outcome = works(node, &child, &admin).await;
         child.stop();

@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use hyper::http::uri::Authority;
+use hyper::{Uri, http::uri::Authority};
 use longspan_command::{Failure, Outcome};
 use longspan_tls::authority::hash;
 use parking_lot::Mutex;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore,
     SignatureScheme, StreamOwned,
@@ -46,20 +46,23 @@ impl Address {
                 "{text:?} is not a controller URL, such as https://ctl.example.org:7440"
             ))
         };
-        let rest = match text.trim().split_once("://") {
-            Some(("https", rest)) => rest,
-            Some(_) => return Err(wrong()),
-            None => text.trim(),
-        };
-        let rest = rest.trim_end_matches('/');
-        let uri: hyper::Uri = format!("https://{rest}").parse().map_err(|_| wrong())?;
+        let uri: Uri = text
+            .trim()
+            .trim_end_matches('/')
+            .parse()
+            .map_err(|_| wrong())?;
         let host = uri
             .host()
             .filter(|host| !host.is_empty())
             .ok_or_else(wrong)?;
         // A port that is no number, or a user's name.
         let is_odd = |authority: &Authority| authority != host && authority.port_u16().is_none();
-        if uri.path() != "/" || uri.query().is_some() || uri.authority().is_some_and(is_odd) {
+        if !matches!(
+            (uri.scheme_str(), uri.path()),
+            (Some("https"), "/") | (None, "")
+        ) || uri.query().is_some()
+            || uri.authority().is_some_and(is_odd)
+        {
             return Err(wrong());
         }
         let port = uri.port_u16().unwrap_or(longspan_controller::GRPC_PORT);
@@ -102,8 +105,9 @@ pub fn find_ca(address: &Address, hash: &[u8; 32]) -> Outcome<String> {
         }));
     }
     let found = verifier.found.lock().take();
+    let format = EncodeConfig::new().set_line_ending(LineEnding::LF);
     found
-        .map(|ca| pem(&ca))
+        .map(|ca| pem::encode_config(&Pem::new("CERTIFICATE", ca.to_vec()), format))
         .ok_or_else(|| failed(&"it presented no certificate"))
 }
 
@@ -220,19 +224,6 @@ impl ServerCertVerifier for ByHash {
             .signature_verification_algorithms
             .supported_schemes()
     }
-}
-
-fn pem(certificate: &CertificateDer<'_>) -> String {
-    let text = STANDARD.encode(certificate);
-    // Lines of 64 characters (RFC 7468 §2).
-    let lines: Vec<&str> = (0..text.len())
-        .step_by(64)
-        .map(|start| &text[start..text.len().min(start + 64)])
-        .collect();
-    format!(
-        "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
-        lines.join("\n")
-    )
 }
 
 #[cfg(test)]

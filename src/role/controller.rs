@@ -161,7 +161,6 @@ pub fn shared(config: &config::Controller) -> Outcome<SharedSettings> {
     }
     Ok(SharedSettings {
         outbound_allow: own.outbound_allow.clone(),
-        new_default_tenant: own.new_default_tenant,
         retention_hold_hours: own.retention_hold_hours,
         renew_expired_days,
         link_capacity_mbps: links.capacity_mbps,

@@ -18,13 +18,11 @@ use longspan_proto::{
     wire,
 };
 use longspan_task::essential;
-use parking_lot::Mutex;
 use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     BoundRole, edge_ice, edge_limits::limits, edge_steering, monitor, node, public_tls::PublicTls,
-    user_keys,
 };
 use crate::config;
 
@@ -103,8 +101,6 @@ pub async fn bind(
     overload.start(&shutdown, handle.node().clone(), move |it| {
         limited.streams().set_headroom(it)
     });
-    let current = Arc::new(Mutex::new(config.auth.clone()));
-    keep_user_keys(&handle, &config.auth, &current, &shutdown);
     let (ready, state, reloaded) = (handle.clone(), handle.clone(), handle.clone());
     let (certificate, controllers) = (handle.clone(), handle.clone());
     tracing::info!(quic = %handle.node().address(), http = %edge.addresses().http, rtmp = %edge.addresses().rtmp, "listening");
@@ -151,9 +147,7 @@ pub async fn bind(
             let webhook = webhook(&config.auth)?;
             reloaded
                 .change_auth(&auth, webhook)
-                .map_err(Failure::failed)?;
-            *current.lock() = config.auth;
-            Ok(())
+                .map_err(Failure::failed)
         }),
         certificate: Some(Box::new(move || {
             certificate
@@ -164,34 +158,6 @@ pub async fn bind(
         public_certificate: public.and_then(PublicTls::watched),
         node: Some(controllers.node().clone()),
     })
-}
-
-/// Takes the controllers' keys, where the configuration wants that.
-fn keep_user_keys(
-    edge: &Handle,
-    config: &config::Auth,
-    current: &Arc<Mutex<config::Auth>>,
-    shutdown: &CancellationToken,
-) {
-    let Some(file) = config.jwt_keys.clone().filter(|_| config.renew) else {
-        return;
-    };
-    let (edge, current) = (edge.clone(), current.clone());
-    let keep = async move {
-        let sent = edge.streams().rooms.key_file();
-        let apply = || {
-            let config = current.lock();
-            let auth = auth(&config)?;
-            let webhook = webhook(&config)?;
-            edge.change_auth(&auth, webhook).map_err(Failure::failed)
-        };
-        user_keys::keep(sent, &file, apply).await;
-    };
-    tokio::spawn(
-        shutdown
-            .clone()
-            .run_until_cancelled_owned(essential("user keys", keep)),
-    );
 }
 
 /// What users cannot be told, because the edge listens on all addresses of its machine.
@@ -285,8 +251,8 @@ pub fn transcoding(config: &config::Transcoding) -> Outcome<transcoding::Config>
 
 pub fn auth(auth: &config::Auth) -> Outcome<auth::Config> {
     let jwt_keys = match &auth.jwt_keys {
-        Some(file) => jwt_keys::read(file)?,
-        None => Default::default(),
+        Some(file) if !auth.renew => jwt_keys::read(file)?,
+        _ => Default::default(),
     };
     let encryption_key = auth.encryption_key.as_ref().map(|file| {
         std::fs::read(file).map_err(|why| {
@@ -299,10 +265,7 @@ pub fn auth(auth: &config::Auth) -> Outcome<auth::Config> {
     Ok(auth::Config {
         open: auth.open,
         jwt_keys,
-        has_key_file: auth
-            .jwt_keys
-            .as_ref()
-            .is_some_and(|file| auth.renew || file.exists()),
+        has_key_file: auth.renew || auth.jwt_keys.as_ref().is_some_and(|file| file.exists()),
         streams_end: auth.streams_end,
         tenant: auth.tenant.clone(),
         secrets_in_memory: !auth.save_secrets,

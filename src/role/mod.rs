@@ -14,22 +14,19 @@ mod public_tls;
 mod range;
 mod relay;
 mod service_manager;
-mod user_keys;
 
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use longspan_command::{
-    Failure, Outcome, Role, open_files,
+    Failure, Outcome, Role, block_on, open_files,
     signals::{Signal, Signals},
     text_file,
 };
 use longspan_relay::node::Handle;
 use longspan_task::essential;
-use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -41,9 +38,6 @@ use crate::{
 pub use certificate::invalid as invalid_certificate;
 use certificate::{Reread, Watched};
 pub use check::{check, check_values, has_device, lacks_sandbox};
-
-/// How long the process waits for calls to file systems before it exits. Those to a network file system may never return.
-const FILE_CALLS: Duration = Duration::from_secs(10);
 
 /// The options of all roles.
 #[derive(Debug, Clone, clap::Args)]
@@ -101,10 +95,7 @@ pub fn run(role: Role, options: &Options) -> Outcome {
         // Not through the log, whose filter may be the invalid value.
         eprintln!("longspan: warning: {fault}");
     }
-    let runtime = Runtime::new().map_err(Failure::failed)?;
-    let outcome = runtime.block_on(serve(document, options));
-    runtime.shutdown_timeout(FILE_CALLS);
-    outcome
+    block_on(serve(document, options))
 }
 
 async fn serve(document: Document, options: &Options) -> Outcome {

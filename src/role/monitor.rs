@@ -17,7 +17,7 @@ use crate::config;
 
 const CPU_PERCENT: RangeInclusive<f64> = 0.0..=100.0;
 const DELAY_MS: RangeInclusive<f64> = 0.0..=10_000.0;
-/// The defaults. In `bench overload` frames begin to be late at about three times these delays.
+/// The defaults. Measured frames begin to be late at about three times these delays.
 const EDGE_DELAY_MS: f64 = 50.0;
 const RELAY_DELAY_MS: f64 = 6.0;
 

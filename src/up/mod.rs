@@ -10,7 +10,7 @@ use std::{
 };
 
 use longspan_command::{
-    Context, Failure, Format, Outcome,
+    Context, Failure, Format, Outcome, block_on,
     local::{
         backbone::Backbone,
         control::{self, Action, EmulatedNetwork, WorldFile},
@@ -24,7 +24,6 @@ use longspan_command::{
 };
 use longspan_lab::world::{Change, World};
 use longspan_proto::ids::NodeId;
-use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 /// Run a complete local backbone: a controller, a relay and an edge per region, an emulated network and a sample lesson
@@ -65,9 +64,7 @@ pub struct Options {
 /// Runs the backbone until a signal stops it.
 pub fn run(options: &Options, context: &Context) -> Outcome {
     open_files::raise();
-    Runtime::new()
-        .map_err(Failure::failed)?
-        .block_on(serve(options, context))
+    block_on(serve(options, context))
 }
 
 async fn serve(options: &Options, context: &Context) -> Outcome {

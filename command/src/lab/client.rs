@@ -52,7 +52,7 @@ pub fn lab(context: &Context) -> Outcome<Api> {
     };
     if !socket.exists() {
         return Err(Failure::failed(format!(
-            "no lab is running in {}; start one with longspan lab run, or pass its --data-dir",
+            "no lab is running in {}; start one with longspan-bench lab run, or pass its --data-dir",
             folder.display()
         )));
     }

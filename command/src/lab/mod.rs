@@ -1,4 +1,4 @@
-//! `longspan lab link` and `longspan lab node`: fault injection in a running `longspan up` or lab. Every build has them.
+//! `longspan lab link` and `longspan lab node`: fault injection in a running `longspan up` or lab.
 
 pub mod client;
 mod links;
@@ -7,13 +7,14 @@ mod nodes;
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use futures_util::future::LocalBoxFuture;
 use longspan_proto::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Context, Format, Outcome, block_on, output};
+use crate::{Context, Format, Outcome, output};
 
-/// The subcommands of `longspan lab` that inject faults.
+/// The subcommands of `longspan lab`.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Inspect, cut or degrade emulated links between regions, zones or nodes
@@ -39,10 +40,10 @@ pub struct Program {
 }
 
 /// Runs a subcommand.
-pub fn run(verb: Verb, context: &Context) -> Outcome {
+pub fn run(verb: Verb, context: &Context) -> LocalBoxFuture<'_, Outcome> {
     match verb {
-        Verb::Link(verb) => block_on(links::run(verb, context)),
-        Verb::Node(verb) => block_on(nodes::run(verb, context)),
+        Verb::Link(verb) => Box::pin(links::run(verb, context)),
+        Verb::Node(verb) => Box::pin(nodes::run(verb, context)),
     }
 }
 

@@ -191,9 +191,6 @@ fn controller(dir: &DataDir, controller: &Controller, options: &Options<'_>) -> 
             ("encryption_key", text(dir.file("encryption-key"))),
             ("outbound_allow", backends.into()),
         ]));
-        if !dir.file(STORE).exists() && options.etcd.is_empty() {
-            own.insert("new_default_tenant".to_owned(), true.into());
-        }
     }
     let mut table = document([
         ("controller", own),

@@ -8,7 +8,6 @@ use longspan_api::{
     TestedRecordingStore,
 };
 use longspan_command::{Context, Failure, Outcome, http::escape, output, table};
-use serde_json::json;
 
 use super::{
     super::{
@@ -129,8 +128,7 @@ pub async fn policy(options: Policy, context: &Context) -> Outcome {
         reason: options.audit.reason,
         owner: options.audit.owner.name(),
     };
-    // `Api::send` would omit an `auto` that is false.
-    let json = api.post("/recording-policies", &json!(body)).await?;
+    let json = api.send("/recording-policies", &body).await?;
     printable::show(context.format, json, |it| policies(vec![it]))
 }
 
