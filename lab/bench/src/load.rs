@@ -147,8 +147,6 @@ impl Source {
 /// What all subscribers received of the measured frames.
 #[derive(Default)]
 pub struct Received {
-    /// Frames sent.
-    pub sent: u64,
     /// Received frames of all subscribers, without duplicates.
     pub delivered: u64,
     /// Missing frames of all subscribers.
@@ -188,7 +186,6 @@ pub async fn measure(regions: &[Region], subscribers: u32, load: &Load) -> Outco
     let (meter, began) = (Meter::start(empty, relays.usage()?), Instant::now());
     source.sent(from + sent).await?;
     let mut all = Received {
-        sent,
         took: began.elapsed(),
         ..Received::default()
     };

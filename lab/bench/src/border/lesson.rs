@@ -13,7 +13,6 @@ pub const WARM_UP: Duration = Duration::from_secs(5);
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
 pub const VIDEO: usize = 0;
-pub const AUDIO: usize = 1;
 pub const MESSAGES: usize = 2;
 /// The tracks of the lesson.
 pub const KINDS: [Shape; 3] = [

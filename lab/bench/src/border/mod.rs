@@ -5,10 +5,10 @@
 
 mod figures;
 mod guest;
-pub mod lesson;
-pub mod link;
+mod lesson;
+mod link;
 mod relays;
-pub mod sim;
+mod sim;
 
 use std::time::Duration;
 
