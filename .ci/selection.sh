@@ -1,23 +1,20 @@
 # Sourced by .ci/run: decides which of the optional checks run (docs/contributor/testing.md, "Optional checks").
 # shellcheck shell=bash
-# shellcheck disable=SC2154 # dev/suites.sh sets shares, and .ci/run sets all
+# shellcheck disable=SC2154 # dev/suites.sh sets shares
 
 # Without CI_BASE, a batch of commits is assumed to span at most this many hours.
 batch_hours=12
 
 mapfile -t optional_shares < <(printf '%s\n' "${shares[@]}" | grep -vx clients/class)
-optional_checks=(package playbooks features instructions "${optional_shares[@]}")
+optional_checks=(package playbooks instructions "${optional_shares[@]}")
 # Each takes minutes. If the inputs of more have changed, the commit selects among them.
 max_shares=2
-# CI is stopped after 90 minutes. The longest check takes 8 on a slow machine, and more if a test is retried.
-last_start_minutes=72
 
 # inputs CHECK: prints the paths whose change makes the check run.
 inputs() {
   case $1 in
     package) printf '%s\n' packaging dev/package ;;
     playbooks) printf '%s\n' ansible/* packaging dev/{ansible,package,test-deploy} tests/deploy | grep -vx ansible/examples ;;
-    features) printf '%s\n' Cargo.toml lab/bench dev/lint && git grep -l 'feature = "' -- '*.rs' ;;
     instructions) printf '%s\n' {proto,relay,topology}/src relay/examples Cargo.toml dev/instructions tests/instructions.txt ;;
     clients/livekit) printf '%s\n' edge/{livekit,rooms,webrtc} controller/platform/src/{agents,room_service*,recordings/egress} ;;
     clients/networks) printf '%s\n' edge/tracker controller/routing controller/src/grpc/confinement tests/last-mile ;;
@@ -88,11 +85,3 @@ rotate_shares() {
 }
 
 is_selected() { [ -n "${reasons[$1]}" ]; }
-
-# is_due CHECK: succeeds if the check is selected and there is time for it. The run's last lines name a check that was left out.
-is_due() {
-  is_selected "$1" || return
-  [[ -z $all ]] && ((SECONDS >= last_start_minutes * 60)) || return 0
-  note "Not run, since $((SECONDS / 60)) minutes had passed: $1 (${reasons[$1]})"
-  return 1
-}

@@ -27,9 +27,11 @@ nextest() { "$LONGSPAN_TEST_NEXTEST" nextest "$1" --binaries-metadata "$step_log
 
 # filterset SUITE: prints nextest's expression for the suite.
 filterset() {
-  local IFS='|' negation='' names=("$1")
+  local IFS='|' negation='' exception='' names=("$1")
   [ "$1" != quick ] || negation='not ' names=(system soak "${shares[@]}")
-  echo "${negation}test(/(^|::)(${names[*]/\//::})::/)"
+  # A module `soak` inside the system tier has variants of its tests.
+  [ "$1" != system ] || exception=' & not test(/::soak::/)'
+  echo "${negation}test(/(^|::)(${names[*]/\//::})::/)$exception"
 }
 
 # rust_tests SUITE: prints the suite's tests that match the filters.
@@ -58,13 +60,11 @@ locate_tools() {
   while read -r tool; do export "${tool?}"; done <<<"$tools"
 }
 
-# Builds the earlier releases that the selected tests run.
-build_releases() {
-  local suite release tests=''
+# Builds the previous release, if a selected test runs it.
+build_previous_release() {
+  local suite tests=''
   for suite in "${suites[@]}"; do tests+=$(rust_tests "$suite"); done
   [[ $tests != *previous_release* ]] || step "build: previous release" dev/previous-release
-  [[ $tests == *soak::releases::* ]] || return 0
-  for release in 0.7.0 0.6.0 0.5.0 0.3.0 0.2.0 0.1.0 0.1.0-early; do step "build: release $release" dev/previous-release $release; done
 }
 
 # run_suite SUITE: runs all of it, and adds what has failed to failed_steps.

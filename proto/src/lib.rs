@@ -7,7 +7,7 @@
 //! * [`allow_list`]: where nodes may connect for tenants; [`destination`]: where a stream is restreamed to.
 //! * [`backoff`]: pauses between retries.
 //! * [`directory`]: versions of the directory, and the changes between them.
-//! * [`features`]: what nodes announce that they support.
+//! * [`version`]: the backbone version; [`release_0_9`]: what the previous release must be sent.
 //! * [`hash`]: hashes that are the same in every version.
 //! * [`pace`]: the intervals and timeouts that the leader sets for nodes.
 //! * [`share`]: a tenant's share of a limit.
@@ -25,13 +25,13 @@ pub mod deck;
 pub mod destination;
 pub mod directory;
 pub mod erasure;
-pub mod features;
 pub mod hash;
 pub mod ids;
 pub mod join_token;
 pub mod livekit;
 pub mod own_stream;
 pub mod pace;
+pub mod release_0_9;
 pub mod room_title;
 pub mod share;
 pub mod snapshot;
@@ -39,6 +39,7 @@ pub mod stream_key;
 pub mod text;
 pub mod time;
 pub mod user_token;
+pub mod version;
 pub mod wire;
 
 /// gRPC metadata key of the leading controller's URL. Other controllers send it with UNAVAILABLE.

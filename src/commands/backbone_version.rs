@@ -1,0 +1,108 @@
+//! `longspan version`
+
+use clap::{Args, Subcommand};
+use longspan_api::{BackboneVersion, OlderNode, VersionHold, VersionRequest};
+use longspan_command::{Context, Failure, Outcome, failure::Kind, fields, output, table};
+
+use super::{changes::Audit, overrides::Reason, printable::escaped};
+
+/// Show, hold or release the backbone's version
+///
+/// The version rises 60 s after every known node and controller runs a new release. It never falls: older nodes are then
+/// refused. `longspan --version` shows the release of this binary.
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(subcommand)]
+    verb: Option<Verb>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Keep the version from rising, so that a rollback stays possible
+    Hold(Reason),
+    /// Remove the hold; the version rises at once if every node and controller is upgraded
+    Release(Audit),
+}
+
+pub async fn run(options: Options, context: &Context) -> Outcome {
+    let api = context.api()?;
+    let response = match options.verb {
+        None => api.get("/version").await,
+        Some(Verb::Hold(Reason { reason, owner })) => {
+            let body = VersionRequest {
+                reason: Some(reason),
+                owner: owner.name(),
+            };
+            api.send("/version/hold", &body).await
+        }
+        Some(Verb::Release(Audit { reason, owner })) => {
+            let owner = owner.name();
+            let body = VersionRequest { reason, owner };
+            api.send("/version/release", &body).await
+        }
+    };
+    output::show(context.format, &response.map_err(explain)?, text)
+}
+
+/// A leader of the previous release (`release_0_9`) has no such route.
+fn explain(why: Failure) -> Failure {
+    match why.kind {
+        Kind::NotFound => Failure::not_found(
+            "the leader runs release 0.9.0, so the backbone's version is 0.9 and cannot rise; upgrade the controllers first",
+        ),
+        _ => why,
+    }
+}
+
+fn text(backbone: BackboneVersion) -> String {
+    let summary = fields! {
+        "Version" => backbone.version,
+        "Rises to" => rise(&backbone),
+        "Hold" => backbone.hold.as_ref().map(held_by),
+    };
+    if backbone.behind.is_empty() {
+        return summary;
+    }
+    let behind = table! { node in &backbone.behind;
+        "NAME" => node.name,
+        "ROLE" => node.kind.as_str(),
+        "RELEASE" => escaped(&node.release),
+        "STATUS" => node.is_up.map(|is_up| if is_up { "up" } else { "down" }),
+    };
+    format!("{summary}\nUpgrade these, or remove them with longspan node rm:\n{behind}")
+}
+
+/// The next version, and what it waits for.
+fn rise(backbone: &BackboneVersion) -> Option<String> {
+    let when = match (backbone.behind.is_empty(), backbone.hold.is_some()) {
+        (false, false) => "when all nodes and controllers are upgraded",
+        (false, true) => "when all nodes and controllers are upgraded, and the hold is released",
+        (true, true) => "when the hold is released",
+        (true, false) => "within about a minute, unless the store has lost changes",
+    };
+    (backbone.version != backbone.target).then(|| format!("{}, {when}", backbone.target))
+}
+
+/// Who holds the version, and why.
+pub fn held_by(hold: &VersionHold) -> String {
+    let since = output::utc_time(hold.since_ms);
+    let (owner, reason) = (escaped(&hold.owner), escaped(&hold.reason));
+    format!("held by {owner} since {since} ({reason})")
+}
+
+/// What an older node or controller means for the backbone.
+pub fn consequence(backbone: &BackboneVersion, node: &OlderNode) -> String {
+    let (release, version) = (&node.release, &backbone.version);
+    match is_refused(backbone, node) {
+        true => format!("runs {release}, but the backbone needs {version} or newer; upgrade it"),
+        false => {
+            format!("runs {release} and holds the backbone at {version}; upgrade or remove it")
+        }
+    }
+}
+
+/// Whether its release is older than the backbone's version.
+pub fn is_refused(backbone: &BackboneVersion, node: &OlderNode) -> bool {
+    let version = backbone.version.parse::<longspan_proto::version::Version>();
+    version.is_ok_and(|version| !version.is_reached_by(&node.release))
+}
