@@ -23,6 +23,7 @@ mod system {
 #[expect(dead_code, reason = "the store's own tests use the rest")]
 pub mod test_etcd;
 mod tls;
+mod version;
 mod webhooks;
 
 use longspan_store::{Error, Store, etcd};

@@ -371,6 +371,44 @@ fn status_names_the_controllers_and_nodes_that_are_behind() {
     );
 }
 
+fn backbone_at(version: &'static str) -> Controller {
+    Controller::start(move |path| match path {
+        "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
+        "/version" => {
+            let behind = [
+                json!({"name": "c2", "kind": "controller", "release": "0.9.0", "is_up": null}),
+                json!({"name": "a", "kind": "edge", "release": "0.9.0", "is_up": false}),
+            ];
+            let hold = json!({"owner": "ann", "reason": "a trial", "since_ms": 0});
+            let backbone =
+                json!({"version": version, "target": "0.10", "hold": hold, "behind": behind});
+            (200, backbone)
+        }
+        _ => (200, json!([])),
+    })
+}
+
+#[test]
+fn status_and_version_name_what_holds_the_backbone_back() {
+    let controller = backbone_at("0.9");
+    let expected = [
+        "warning controller c2 runs 0.9.0 and holds the backbone at 0.9; upgrade or remove it",
+        "warning edge a runs 0.9.0 and holds the backbone at 0.9; upgrade or remove it",
+        "info version 0.9 is held by ann since 1970-01-01T00:00:00Z (a trial); end that with longspan version release",
+    ];
+    assert_lines(&controller.output("status"), &expected);
+    let expected = [
+        "Version: 0.9",
+        "Rises to: 0.10, when all nodes and controllers are upgraded, and the hold is released",
+        "c2 controller 0.9.0 -",
+        "a edge 0.9.0 down",
+    ];
+    assert_lines(&controller.output("version"), &expected);
+
+    let refused = "critical edge a runs 0.9.0, but the backbone needs 0.10 or newer; upgrade it";
+    assert_lines(&backbone_at("0.10").output("status"), &[refused]);
+}
+
 #[test]
 fn without_a_leader_status_and_events_show_what_is_known() {
     let controller = follower(None);
