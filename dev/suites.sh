@@ -64,7 +64,7 @@ locate_tools() {
 build_previous_release() {
   local suite tests=''
   for suite in "${suites[@]}"; do tests+=$(rust_tests "$suite"); done
-  [[ $tests != *previous_release* ]] || step "build: previous release" dev/previous-release
+  [[ $tests != *system::upgrade::* ]] || step "build: previous release" dev/previous-release
 }
 
 # run_suite SUITE: runs all of it, and adds what has failed to failed_steps.

@@ -232,9 +232,11 @@ fn url(text: &str, schemes: [&str; 2]) -> Checked {
             repaired.set(Some(it));
         }
     };
+    // `url` is built without Unicode's tables, so it would refuse an international host name.
+    let ascii = text.replace(|c: char| !c.is_ascii() && c.is_alphanumeric(), "x");
     let url = match Url::options()
         .syntax_violation_callback(Some(&note))
-        .parse(text)
+        .parse(&ascii)
     {
         Ok(url) if schemes.contains(&url.scheme()) => url,
         Ok(_) | Err(ParseError::RelativeUrlWithoutBase) => {

@@ -24,7 +24,7 @@ use super::{
 use crate::tests::test_etcd;
 use longspan_core::{
     limits::Limits,
-    state::{Caller, Claim, Join, key::Key, query, resource},
+    state::{Caller, Claim, Join, key::Key, query, resource, version},
 };
 use longspan_store::{
     Error, LeaseId, Order, Revision, Snapshot, Store, Txn, Watch, Write, embedded::Embedded,
@@ -38,7 +38,7 @@ struct SlowStore {
     renewals: watch::Sender<u32>,
     /// Leases that were created.
     grants: AtomicU32,
-    /// Each read, except of the election, blocks until there were this many renewals.
+    /// Each read, except those before the election, blocks until there were this many renewals.
     renewals_per_read: u32,
     /// Reads wait while it is locked.
     disk: tokio::sync::Mutex<()>,
@@ -92,7 +92,10 @@ impl Store for SlowStore {
         at: Option<Revision>,
     ) -> BoxFuture<'a, Result<Snapshot, Error>> {
         async move {
-            if prefix != Key::Election.to_string() {
+            if ![Key::Election, version::KEY]
+                .map(|key| key.to_string())
+                .contains(&prefix.to_owned())
+            {
                 self.compute(self.renewals_per_read);
             }
             drop(self.disk.lock().await);

@@ -407,6 +407,8 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
     kinds.retain(|(kind, _)| !["database", "database mark", "deck", "room action"].contains(kind));
     // Only edges cause it, in one transaction with its recording.
     kinds.retain(|(kind, _)| *kind != "recording receipt");
+    // Only an upgrade causes it, in one transaction with a tenant.
+    kinds.retain(|(kind, _)| *kind != "migration of tenants");
     for (kind, is_covered) in kinds {
         assert_ne!(
             is_covered,

@@ -196,6 +196,7 @@ async fn takes_video(
         if let Some(message) = reader.poll().unwrap() {
             match Message::decode(message).unwrap() {
                 Some(Message::Subscribe(subscribe)) => break subscribe.id,
+                Some(Message::LinkStatus(_)) => continue,
                 other => panic!("a subscription was expected: {other:?}"),
             }
         }

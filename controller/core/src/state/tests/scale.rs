@@ -53,6 +53,7 @@ fn nothing_waits_for_a_computation_of_routes() {
 #[test]
 fn a_new_leader_knows_the_directory_that_nodes_hold() {
     let mut world = World::new();
+    version::store(&mut world, longspan_proto::version::CURRENT, false);
     world.join("hk-relay-1", 1, 0);
     let edge = world.join("hk-edge-1", 1, 0);
     world.receive(edge, NodeMessage::Attached(vec![node("hk-relay-1")]));

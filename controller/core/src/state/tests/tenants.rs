@@ -44,7 +44,7 @@ fn a_tenants_key_reaches_no_relay() {
 
 #[test]
 fn of_the_edges_that_joined_by_a_token_only_those_of_release_0_9_get_the_key_file() {
-    let mut world = World::new();
+    let mut world = super::version::upgraded();
     let public_key = [7; 32];
     let member = format!(r#"{{"v": 1, "key": "{}"}}"#, text::hex(&public_key));
     let edges = [("hk-edge-1", "0.9.0"), ("hk-edge-2", version::RELEASE)];

@@ -31,7 +31,7 @@ fn announce(world: &mut World, controller: &str, release: &str) {
 }
 
 /// The first leader of this release, on a store that the previous one has led.
-fn upgraded() -> World {
+pub fn upgraded() -> World {
     let mut world = World::new();
     announce(&mut world, "follower", OLD);
     world.controllers.clear();
@@ -47,7 +47,8 @@ fn join_as(world: &mut World, id: &str, boot: u64, release: &str) -> Conn {
     conn
 }
 
-fn store(world: &mut World, version: Version, is_held: bool) {
+/// Does what the platform does.
+pub fn store(world: &mut World, version: Version, is_held: bool) {
     let hold = is_held.then(|| api::VersionHold {
         owner: "ann".into(),
         reason: "a trial".into(),
