@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use longspan_lab::world::{Change, ChangeError, World};
+use longspan_lab::world::{Change, ChangeError, POLL, World};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, UnixListener};
@@ -228,6 +228,8 @@ async fn change<E: EmulatedNetwork>(
     Json(change): Json<Change>,
 ) -> Answer {
     emulated.change(&change)?;
+    // Nodes poll the world file, and the caller's next step expects the change.
+    tokio::time::sleep(2 * POLL).await;
     let Change {
         from,
         to,

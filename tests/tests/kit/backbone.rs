@@ -25,7 +25,7 @@ fn relay_data(data: &TempDir, region: &str) -> PathBuf {
     nodes.join(format!("{region}-relay-1")).join("data")
 }
 
-/// What the node with this admin URL can do without a controller. Null in releases before 0.5.0.
+/// What the node with this admin URL can do without a controller.
 pub async fn autonomy(admin: &str) -> Value {
     let state = http::get_ok(&format!("{admin}/debug/state")).await;
     state.json()["state"]["autonomy"].take()
