@@ -232,13 +232,33 @@ impl Context {
 /// The base of the operator API at a `--controller` URL.
 fn base(url: &str) -> Outcome<String> {
     let why = match url.trim().parse::<Uri>() {
-        Ok(uri) if uri.scheme().is_some() => {
-            return Ok(format!("{}/api/v1", uri.to_string().trim_end_matches('/')));
-        }
-        Ok(_) => "it has no scheme".to_owned(),
+        Ok(uri) if uri.scheme().is_none() => "it has no scheme".to_owned(),
+        Ok(uri) if has_invalid_port(&uri) => "its port is not a number up to 65535".to_owned(),
+        Ok(uri) => return Ok(format!("{}/api/v1", uri.to_string().trim_end_matches('/'))),
         Err(why) => why.to_string(),
     };
     Err(Failure::usage(format!(
         "invalid --controller {url:?}: {why}; expected a URL such as http://127.0.0.1:7480"
     )))
+}
+
+/// `Uri` ignores such a port, so the token would be sent to the default one.
+fn has_invalid_port(uri: &Uri) -> bool {
+    let authority = uri.authority();
+    authority.is_some_and(|it| it.port().is_none() && !it.as_str().ends_with(it.host()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_controller_with_an_impossible_port_is_refused() {
+        for url in ["http://host:270800", "https://[::1]:75x0/"] {
+            assert!(base(url).is_err(), "{url}");
+        }
+        for url in ["http://host:7480", "https://host", "http://[::1]"] {
+            assert_eq!(base(url).unwrap(), format!("{url}/api/v1"));
+        }
+    }
 }

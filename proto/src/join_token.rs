@@ -102,6 +102,8 @@ impl FromStr for JoinToken {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<JoinToken, Error> {
+        // `$(cat FILE)` keeps a byte order mark.
+        let text = text.trim_start_matches('\u{feff}');
         let rest = text.trim().strip_prefix(PREFIX).ok_or(Error::Prefix)?;
         let (name, digits) = rest.split_once('-').ok_or(Error::Prefix)?;
         let role = Role::ALL.into_iter().find(|role| role.name() == name);
@@ -149,6 +151,7 @@ mod tests {
         let text = token().to_string();
         assert_eq!(text.parse(), Ok(token()));
         assert_eq!(format!(" {text}\r\n").parse(), Ok(token()));
+        assert_eq!(format!("\u{feff}{text}").parse(), Ok(token()));
         assert!(!format!("{:?}", token()).contains("0707"));
     }
 

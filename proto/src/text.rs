@@ -29,6 +29,12 @@ pub enum Error {
         /// The line, counted from 1.
         line: usize,
     },
+    /// A PEM section is indented, or files were joined without a line end.
+    #[error("line {line}: -----BEGIN must be at the start of a line")]
+    MisplacedSection {
+        /// The line, counted from 1.
+        line: usize,
+    },
 }
 
 impl From<Error> for io::Error {
@@ -51,6 +57,16 @@ pub fn decode(bytes: &[u8]) -> Result<String, Error> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // Joined files have a mark at the beginning of each part.
     Ok(text.replace("\n\u{feff}", "\n"))
+}
+
+/// Decodes a PEM file. Refuses a section that a parser would skip, because a chain would then lack a certificate.
+pub fn decode_pem(bytes: &[u8]) -> Result<String, Error> {
+    let text = decode(bytes)?;
+    let is_misplaced = |line: &str| line.rfind("-----BEGIN ").is_some_and(|at| at > 0);
+    match text.lines().position(is_misplaced) {
+        Some(at) => Err(Error::MisplacedSection { line: at + 1 }),
+        None => Ok(text),
+    }
 }
 
 /// Bytes as hex digits.

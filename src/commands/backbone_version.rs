@@ -18,7 +18,7 @@ pub struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Keep the version from rising, so that a rollback stays possible
+    /// Keep the version from rising, so that a rollback stays possible; an earlier hold stays as it is
     Hold(Reason),
     /// Remove the hold; the version rises at once if every node and controller is upgraded
     Release(Audit),
@@ -41,17 +41,14 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
             api.send("/version/release", &body).await
         }
     };
-    output::show(context.format, &response.map_err(explain)?, text)
-}
-
-/// A leader of the previous release (`release_0_9`) has no such route.
-fn explain(why: Failure) -> Failure {
-    match why.kind {
-        Kind::NotFound => Failure::not_found(
+    // A leader of the previous release (`release_0_9`) lacks only this route. A wrong URL lacks the others too.
+    if matches!(&response, Err(why) if why.kind == Kind::NotFound) {
+        api.get("/controllers").await?;
+        return Err(Failure::not_found(
             "the leader runs release 0.9.0, so the backbone's version is 0.9 and cannot rise; upgrade the controllers first",
-        ),
-        _ => why,
+        ));
     }
+    output::show(context.format, &response?, text)
 }
 
 fn text(backbone: BackboneVersion) -> String {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chrono::DateTime;
+use chrono::{DateTime, FixedOffset};
 use clap::Args;
 use longspan_api::{UsageGrouping, UsageReport, UsageRow};
 use longspan_command::{Context, Outcome, output, table};
@@ -143,11 +143,12 @@ pub(super) fn date(text: &str) -> Option<SystemTime> {
     let sign = text.rfind(['+', '-']).filter(|at| *at > "1970-01-01".len());
     let (local, offset) = text.split_at(sign.unwrap_or(text.trim_end_matches('Z').len()));
     let rest = EPOCH
-        .get(local.len()..)
+        .get(local.len().min(EPOCH.len())..)
         .filter(|it| !it.starts_with(char::is_numeric));
     let offset = if sign.is_some() { offset } else { "Z" };
-    let time = DateTime::parse_from_rfc3339(&format!("{local}{}{offset}", rest?)).ok()?;
-    Some(UNIX_EPOCH + Duration::from_secs(time.timestamp().try_into().ok()?))
+    let time = format!("{local}{}{offset}", rest?);
+    let time: DateTime<FixedOffset> = time.parse().ok()?;
+    Some(UNIX_EPOCH + Duration::from_millis(time.timestamp_millis().try_into().ok()?))
 }
 
 #[cfg(test)]
@@ -162,6 +163,8 @@ mod tests {
             ("2026-11-24 08:30", "2026-11-24T08:30:00Z"),
             ("2026-11-24T08:30:15Z", "2026-11-24T08:30:15Z"),
             ("2026-11-24T00:00+08:00", "2026-11-23T16:00:00Z"),
+            ("2026-11-24T00:00+0800", "2026-11-23T16:00:00Z"),
+            ("2026-11-24T08:30:15.000Z", "2026-11-24T08:30:15Z"),
             ("2026-11-24T00:00-03:30", "2026-11-24T03:30:00Z"),
         ] {
             assert_eq!(time(text).map(output::utc_time).as_deref(), Ok(utc));

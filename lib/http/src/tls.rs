@@ -29,7 +29,7 @@ pub fn trusting(file: &Path, and_system: bool) -> io::Result<Arc<ClientConfig>> 
         io::Error::other(format!("cannot use the CA certificate {file}: {why}"))
     };
     let content = fs::read(file).map_err(|why| invalid(&why))?;
-    let text = longspan_proto::text::decode(&content).map_err(|why| invalid(&why))?;
+    let text = longspan_proto::text::decode_pem(&content).map_err(|why| invalid(&why))?;
     let mut roots = parse(&text).map_err(|why| invalid(&why))?;
     if and_system {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

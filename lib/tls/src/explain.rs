@@ -7,8 +7,8 @@ use rustls::{CertificateError, InvalidMessage};
 /// Before the name of a TLS alert (RFC 8446 §6) in the text of an error. HTTP/2 keeps no more of it than the text.
 const ALERT: &str = "received fatal alert: ";
 
-/// What HTTP/2 without TLS makes of the alert with which a TLS server answers it.
-const NO_HTTP2: &str = "frame with invalid size";
+/// What HTTP/1.1 and HTTP/2 without TLS make of the alert with which a TLS server answers them.
+const NOT_HTTP: [&str; 2] = ["invalid HTTP version parsed", "frame with invalid size"];
 
 /// The reason for `error`, on one line.
 pub fn explain(error: &(dyn Error + 'static)) -> String {
@@ -20,8 +20,8 @@ pub fn explain(error: &(dyn Error + 'static)) -> String {
     if let Some((_, alert)) = text.split_once(ALERT) {
         return alert_text(alert);
     }
-    if text.contains(NO_HTTP2) {
-        return "it does not speak plain HTTP/2; try https:// instead of http://".to_owned();
+    if NOT_HTTP.iter().any(|it| text.contains(it)) {
+        return "it does not speak plain HTTP; try https:// instead of http://".to_owned();
     }
     let mut kinds =
         causes(error).filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));

@@ -42,7 +42,7 @@ fn read(
         path: path.to_owned(),
         why,
     };
-    let text = text::decode(&bytes);
+    let text = text::decode_pem(&bytes);
     // DER begins with an ASN.1 SEQUENCE.
     let is_der = bytes.starts_with(&[0x30]) && !text.as_ref().is_ok_and(|t| t.contains("-----"));
     if is_der {
@@ -50,14 +50,6 @@ fn read(
         return Err(unusable(why.to_owned()));
     }
     let text = text.map_err(|error| unusable(error.to_string()))?;
-    // The parser would skip that section, and a chain would lack a certificate.
-    let is_misplaced = |line: &str| line.rfind("-----BEGIN ").is_some_and(|at| at > 0);
-    if let Some(at) = text.lines().position(is_misplaced) {
-        let line = at + 1;
-        return Err(unusable(format!(
-            "line {line}: -----BEGIN must be at the start of a line"
-        )));
-    }
     let pem = format!("{}\n", text.trim_end());
     match check(pem.as_bytes()) {
         Ok(()) => Ok(pem.into_bytes()),

@@ -371,6 +371,20 @@ fn status_names_the_controllers_and_nodes_that_are_behind() {
     );
 }
 
+#[test]
+fn version_tells_a_leader_of_the_previous_release_from_a_wrong_url() {
+    let previous = Controller::start(|path| match path {
+        "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
+        _ => error(404, "not_found", "no such route"),
+    });
+    let (_, _, errors) = run(&previous.args("version"));
+    assert!(errors.contains("the leader runs release 0.9.0"), "{errors}");
+
+    let wrong = Controller::start(|_| error(404, "not_found", "no such route"));
+    let (_, _, errors) = run(&wrong.args("version"));
+    assert!(errors.contains("no such route"), "{errors}");
+}
+
 fn backbone_at(version: &'static str) -> Controller {
     Controller::start(move |path| match path {
         "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
