@@ -45,7 +45,7 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
     if matches!(&response, Err(why) if why.kind == Kind::NotFound) {
         api.get("/controllers").await?;
         return Err(Failure::not_found(
-            "the leader runs release 0.9.0, so the backbone's version is 0.9 and cannot rise; upgrade the controllers first",
+            "the leader runs release 0.9.0, which cannot show, hold or raise the backbone's version; upgrade the controllers first",
         ));
     }
     output::show(context.format, &response?, text)
@@ -75,7 +75,7 @@ fn rise(backbone: &BackboneVersion) -> Option<String> {
         (false, false) => "when all nodes and controllers are upgraded",
         (false, true) => "when all nodes and controllers are upgraded, and the hold is released",
         (true, true) => "when the hold is released",
-        (true, false) => "within about a minute, unless the store has lost changes",
+        (true, false) => "within about a minute; if it does not, see longspan status",
     };
     (backbone.version != backbone.target).then(|| format!("{}, {when}", backbone.target))
 }

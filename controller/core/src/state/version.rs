@@ -2,11 +2,12 @@
 //!
 //! The platform stores the [`Record`]; [`query::version`](super::query) decides when it may rise.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use longspan_api::VersionHold;
 use longspan_proto::{
     ids::NodeId,
+    time::Time,
     version::{CURRENT, Error, PREVIOUS, Version},
     wire::Role,
 };
@@ -20,6 +21,9 @@ use super::{
 
 /// The key of the [`Record`].
 pub const KEY: Key = Key::Platform(PlatformKey::Version);
+
+/// How long a refused node is named after its last attempt. One that was removed from the backbone cannot be removed again.
+const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(120);
 
 /// `platform/version`. Every later release keeps the field `version` and the format's number, so that an older controller
 /// finds out that it must not lead.
@@ -55,8 +59,8 @@ impl longspan_store::Resource for Record {
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
     record: Record,
-    /// The nodes whose last join was refused, with their roles and releases.
-    refused: BTreeMap<NodeId, (Role, String)>,
+    /// The nodes whose last join was refused, with their roles and releases, and its time.
+    refused: BTreeMap<NodeId, (Role, String, Time)>,
 }
 
 impl Versions {
@@ -65,8 +69,12 @@ impl Versions {
         &self.record
     }
 
-    pub fn refused(&self) -> &BTreeMap<NodeId, (Role, String)> {
-        &self.refused
+    /// The nodes that are refused and still try to join, with their roles and releases.
+    pub fn refused(&self, now: Time) -> impl Iterator<Item = (&NodeId, Role, &str)> {
+        self.refused
+            .iter()
+            .filter(move |(_, (_, _, at))| now < *at + REFUSAL_SHOWN_FOR)
+            .map(|(id, (role, release, _))| (id, *role, release.as_str()))
     }
 
     /// A backbone begins at the current version if its store has nothing but controllers of this release.
@@ -94,12 +102,12 @@ impl Versions {
     }
 
     /// Refuses a node whose release is older than the backbone. Its repeated attempts are logged once.
-    pub fn admit(&mut self, node: &resource::Node) -> Result<(), Error> {
+    pub fn admit(&mut self, now: Time, node: &resource::Node) -> Result<(), Error> {
         let result = self.record.version.admit(&node.id, &node.version);
         match &result {
             Ok(()) => self.forget(&node.id),
             Err(why) => {
-                let attempt = (node.role, node.version.clone());
+                let attempt = (node.role, node.version.clone(), now);
                 if self.refused.insert(node.id.clone(), attempt).is_none() {
                     tracing::warn!(%why, "node refused");
                 }

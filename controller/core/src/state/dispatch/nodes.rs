@@ -23,7 +23,7 @@ impl State {
 
     /// Returns whether the backbone's version allows the node's release. Otherwise it closes the connection.
     fn admit_release(&mut self, conn: Conn, node: &resource::Node) -> bool {
-        let Err(why) = self.versions.admit(node) else {
+        let Err(why) = self.versions.admit(self.cx.now.time, node) else {
             return true;
         };
         self.cx.output(Output::Close(conn, why.into()));

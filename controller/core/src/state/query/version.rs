@@ -87,10 +87,9 @@ fn behind(state: &State) -> Vec<OlderNode> {
         .map(|node| (&node.id, (kind(node.role), node.version.as_str())));
     let refused = state
         .versions
-        .refused()
-        .iter()
-        .filter(|(id, _)| !nodes.is_connected(id))
-        .map(|(id, (role, release))| (id, (kind(*role), release.as_str())));
+        .refused(state.cx.now.time)
+        .filter(|(id, ..)| !nodes.is_connected(id))
+        .map(|(id, role, release)| (id, (kind(role), release)));
     // Of the entries for one name, the last is the most recent.
     let mut latest = BTreeMap::new();
     latest.extend(controllers.chain(admitted).chain(refused));

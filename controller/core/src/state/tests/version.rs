@@ -146,6 +146,19 @@ fn a_node_below_the_backbone_is_refused_and_named_until_it_is_upgraded() {
 }
 
 #[test]
+fn a_refused_node_that_is_not_a_member_is_named_until_it_stops_trying() {
+    let mut world = upgraded();
+    announce(&mut world, "follower", RELEASE);
+    for _ in 0..3 {
+        join_as(&mut world, "removed", 1, "0.8.0");
+        world.advance_with_heartbeats(&[], 60);
+        assert!(behind(&world).contains(&"removed".to_owned()));
+    }
+    world.advance_with_heartbeats(&[], 61);
+    assert!(!behind(&world).contains(&"removed".to_owned()));
+}
+
+#[test]
 fn the_rise_reaches_all_nodes_and_expels_an_older_one_that_has_just_joined() {
     let mut world = upgraded();
     let relay = join_as(&mut world, "hk-relay-1", 1, RELEASE);
