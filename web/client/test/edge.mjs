@@ -12,6 +12,7 @@ const INPUTS = {
 const CODING = ["-c:v", "libx264", "-preset", "ultrafast", "-g", "25", "-pix_fmt", "yuv420p"];
 
 export class Edge {
+  #began = performance.now();
   #kinds = "";
   #change = (box) => box;
   /** The open responses, and the processes that write them. */
@@ -78,8 +79,10 @@ export class Edge {
   #fill(answer) {
     this.#viewers.get(answer)?.kill();
     const inputs = Object.keys(INPUTS).filter((kind) => this.#kinds.includes(kind)).flatMap((kind) => INPUTS[kind]);
+    // Media time follows the clock. If it began again with each process, the page would take the connection for too slow.
+    const timeline = ["-output_ts_offset", `${Math.round(performance.now() - this.#began)}ms`, "-avoid_negative_ts", "make_non_negative"];
     const process = spawn("ffmpeg", ["-nostdin", "-loglevel", "error", ...inputs, ...CODING, "-c:a", this.#kinds.includes("Opus") ? "libopus" : "aac",
-      "-movflags", "empty_moov+default_base_moof+frag_every_frame", "-f", "mp4", "pipe:1"], { stdio: ["ignore", "pipe", "inherit"] });
+      ...timeline, "-movflags", "empty_moov+default_base_moof+frag_every_frame+frag_discont", "-f", "mp4", "pipe:1"], { stdio: ["ignore", "pipe", "inherit"] });
     this.#viewers.set(answer, process);
     let rest = Buffer.alloc(0);
     process.stdout.on("data", (chunk) => {
