@@ -63,7 +63,6 @@ pub fn sign(id: &str, secret: &str, grant: &Grant<'_>) -> Outcome<String> {
         "video": { "roomJoin": true, "canPublish": grant.publish, "canSubscribe": true, "room": grant.room },
     });
     if let Some(role) = grant.role {
-        // Without `roomJoin`: an edge that knows no roles must refuse it, or it would allow everything.
         claims["video"] = json!({ "room": grant.room, "role": role.name() });
         if grant.publish {
             claims["video"]["canPublish"] = true.into();

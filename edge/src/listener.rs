@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use longspan_proto::share::UNKNOWN;
 use longspan_rooms::{
     metrics::rejected,
-    pools::{Pool, Slot},
+    pools::{Pool, Slot, User},
 };
 use longspan_streams::Streams;
 use longspan_tls::Acceptor;
@@ -177,7 +177,7 @@ impl Listener {
                     continue;
                 }
             };
-            let Some(permit) = limit.connections.take(UNKNOWN) else {
+            let Some(permit) = limit.connections.take(UNKNOWN, Some(User::at(peer.ip()))) else {
                 rejected(limit.rejected_as);
                 continue;
             };

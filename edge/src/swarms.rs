@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use longspan_rooms::{
     clock::Clock,
-    pools::{Pool, Pools, Slot},
+    pools::{Pool, Pools, Slot, User},
 };
 use longspan_tracker::{ConnectionId, Error, Full, MAX_INTRODUCTIONS, Swarm, Tracker};
 use metrics::gauge;
@@ -53,7 +53,9 @@ impl Swarms {
 
     pub(crate) fn connect(&self, swarm: Swarm, identity: &str) -> Result<Connection, Full> {
         let (limit, scope) = (MAX_PEERS, "edge");
-        let slot = self.peers.take(&swarm.room.tenant);
+        let slot = self
+            .peers
+            .take(&swarm.room.tenant, User::new(&swarm.room, identity));
         let slot = slot.ok_or(Full { limit, scope })?;
         let mut state = self.state.lock();
         let id = state.tracker.connect(swarm, identity)?;

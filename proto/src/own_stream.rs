@@ -5,6 +5,9 @@ use crate::{
     ids::Stream,
 };
 
+/// The suffixes of a LiveKit client's further tracks.
+pub const FURTHER: [&str; 2] = ["~t2", "~t3"];
+
 /// The bytes that a shortened name keeps before its hash.
 const KEPT: usize = 90;
 
@@ -42,6 +45,11 @@ fn escaped(identity: &str) -> String {
 
 /// The identity's name, then `~gN` in a breakout group, then `-screen` for a screen.
 pub fn is_own(stream: &str, identity: &str) -> bool {
+    // Rosters are searched with this, so most identities are ruled out without an allocation.
+    let unescaped = stream.bytes().take_while(|byte| *byte != b'~');
+    if unescaped.zip(identity.bytes()).any(|(a, b)| a != b) {
+        return false;
+    }
     let camera = stream.strip_suffix("-screen").unwrap_or(stream);
     let group = camera
         .rsplit_once("~g")
@@ -52,9 +60,27 @@ pub fn is_own(stream: &str, identity: &str) -> bool {
         .any(|name| stream_with(identity, &stream[name.len()..]) == stream)
 }
 
+/// Whether an identity gets this name whoever has it. A name has at most one owner: `anna-screen` is that of `anna`, also
+/// if somebody has this identity. It includes the names `~t2` and `~t3` of a LiveKit client's further tracks.
+pub fn is_owner(stream: &str, identity: &str) -> bool {
+    let is_further = |suffix| stream.ends_with(suffix) && stream_with(identity, suffix) == stream;
+    !identity.is_empty()
+        && !identity.ends_with("-screen")
+        && (is_own(stream, identity) || FURTHER.into_iter().any(is_further))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_has_one_owner() {
+        for stream in ["a~20b", "a~20b-screen", "a~20b~g2-screen", "a~20b~t3"] {
+            let all = ["", "a", "a b", "a b-screen", "a~20b"];
+            let owners = Vec::from_iter(all.into_iter().filter(|it| is_owner(stream, it)));
+            assert_eq!(owners, ["a b"], "{stream}");
+        }
+    }
 
     #[test]
     fn an_identity_of_any_length_has_streams_of_its_own() {

@@ -1,4 +1,4 @@
-//! A tenant's share of a limit that tenants have in common (docs/operator/limits.md).
+//! A tenant's and a user's share of a limit that they have in common with others (docs/operator/limits.md).
 //!
 //! On a backbone with several tenants, a tenant gets no more once it holds [`FACTOR`] times what is still free. So one
 //! tenant can take 80 %, the next one 80 % of the rest, and many small ones nearly everything. No capacity is set aside
@@ -20,6 +20,16 @@ pub const UNKNOWN: &str = "";
 pub fn admits(limit: usize, total: usize, has_others: bool, own: impl FnOnce() -> usize) -> bool {
     let share = limit.saturating_sub(total).saturating_mul(FACTOR);
     total < limit && (total < share || !has_others || own() < share)
+}
+
+/// What one user gets of any limit, as long as something is free.
+const USER_MINIMUM: usize = 8;
+
+/// Whether a user who holds `own` gets more of `limit`, of which `total` is in use. It gets no more once it holds half as
+/// much as is still free, so at most a third. That is far more than a person needs, because some applications give one token to
+/// a whole audience.
+pub fn admits_user(limit: usize, total: usize, own: usize) -> bool {
+    total < limit && own < USER_MINIMUM.max((limit - total) / 2)
 }
 
 /// Keeps `limit` items, of which every tenant gets equally many or all of its own. Each tenant's first ones are kept.
@@ -152,6 +162,16 @@ mod tests {
         assert_eq!(tally.largest(), Some("a"));
         tally.remove("a", 900);
         assert_eq!((tally.total(), tally.largest()), (192, Some("b")));
+    }
+
+    #[test]
+    fn each_greedy_user_leaves_two_thirds_of_what_it_found() {
+        let taken = |limit, before| (0..).find(|own| !admits_user(limit, before + own, *own));
+        let all = [(1_000, 0), (1_000, 333), (1_000, 990), (5, 0)];
+        assert_eq!(
+            all.map(|(limit, before)| taken(limit, before).unwrap()),
+            [333, 222, 8, 5]
+        );
     }
 
     #[test]

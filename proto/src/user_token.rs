@@ -16,15 +16,15 @@ pub fn issued_ms(iat: Option<f64>, nbf: Option<f64>, now: u64) -> u64 {
     issued.map_or(0, |seconds| (seconds * 1e3) as u64)
 }
 
-/// The claim `video.role`, which gives the defaults of a token's grants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The claim `video.role`, which gives the defaults of a token's grants. Nobody moderates a higher role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Publishes, presents and moderates.
-    Teacher,
-    /// The same, but neither ends the class nor starts or stops a recording.
-    Assistant,
     /// Watches, chats, raises a hand and votes.
     Student,
+    /// As a teacher, but neither ends the class nor starts or stops a recording.
+    Assistant,
+    /// Publishes, presents and moderates.
+    Teacher,
 }
 
 impl Role {

@@ -1,10 +1,16 @@
-//! The limits of a node that tenants share ([`longspan_proto::share`]), and their use for the node's status.
+//! The limits of a node that tenants and users share ([`longspan_proto::share`]), and their use for the node's status.
 
-use std::sync::Arc;
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher, Hash, RandomState},
+    net::{IpAddr, Ipv6Addr},
+    sync::{Arc, LazyLock},
+};
 
 use longspan_proto::{
     control::{LimitUse, Tenancy},
-    share::Tally,
+    ids::RoomName,
+    share::{Tally, admits_user},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -27,6 +33,8 @@ struct Counted {
     name: &'static str,
     limit: usize,
     tally: watch::Sender<Tally>,
+    /// Locked after `tally`. It has no user without a slot.
+    by_user: Mutex<HashMap<User, usize>>,
     tenancy: Arc<Mutex<Tenancy>>,
 }
 
@@ -34,7 +42,31 @@ struct Counted {
 #[derive(Debug)]
 pub struct Slot {
     pool: Pool,
-    tenant: Mutex<String>,
+    holder: Mutex<(String, Option<User>)>,
+}
+
+/// Somebody who has a share of each pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct User(u64);
+
+impl User {
+    /// An identity in a room. Users without a token cannot be told apart, and have no share.
+    pub fn new(room: &RoomName, identity: &str) -> Option<User> {
+        (!identity.is_empty()).then(|| User::named((room, identity)))
+    }
+
+    /// A client that has shown no token yet. An IPv6 host can use all addresses of its /64.
+    pub fn at(address: IpAddr) -> User {
+        match address.to_canonical() {
+            IpAddr::V6(address) => User::named(address & Ipv6Addr::from_bits(u128::MAX << 64)),
+            address => User::named(address),
+        }
+    }
+
+    fn named(name: impl Hash) -> User {
+        static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        User(HASHER.hash_one(name))
+    }
 }
 
 impl Pools {
@@ -44,6 +76,7 @@ impl Pools {
             name,
             limit,
             tally: watch::Sender::default(),
+            by_user: Mutex::default(),
             tenancy: self.tenancy.clone(),
         }));
         self.pools.lock().push(pool.clone());
@@ -90,16 +123,22 @@ impl Pool {
     }
 
     /// Whether [`take`](Pool::take) would succeed.
-    pub fn admits(&self, tenant: &str) -> bool {
-        self.fits(&self.0.tally.borrow(), tenant)
+    pub fn admits(&self, tenant: &str, user: Option<User>) -> bool {
+        self.fits(&self.0.tally.borrow(), tenant, user)
     }
 
-    /// A slot, unless the tenant has its share or none is free.
-    pub fn take(&self, tenant: &str) -> Option<Slot> {
-        let take = |tally: &mut Tally| self.fits(tally, tenant) && tally.add(tenant, 1) > 0;
+    /// A slot, unless the tenant or the user has its share, or none is free.
+    pub fn take(&self, tenant: &str, user: Option<User>) -> Option<Slot> {
+        let take = |tally: &mut Tally| {
+            let fits = self.fits(tally, tenant, user);
+            if fits {
+                self.add(tally, tenant, user);
+            }
+            fits
+        };
         self.0.tally.send_if_modified(take).then(|| Slot {
             pool: self.clone(),
-            tenant: Mutex::new(tenant.to_owned()),
+            holder: Mutex::new((tenant.to_owned(), user)),
         })
     }
 
@@ -108,8 +147,27 @@ impl Pool {
         self.0.tally.subscribe()
     }
 
-    fn fits(&self, tally: &Tally, tenant: &str) -> bool {
+    fn fits(&self, tally: &Tally, tenant: &str, user: Option<User>) -> bool {
+        let own = |user| self.0.by_user.lock().get(&user).copied().unwrap_or(0);
         tally.admits(self.0.limit, tenant, &self.0.tenancy.lock())
+            && user.is_none_or(|user| admits_user(self.0.limit, tally.total(), own(user)))
+    }
+
+    fn add(&self, tally: &mut Tally, tenant: &str, user: Option<User>) {
+        tally.add(tenant, 1);
+        if let Some(user) = user {
+            *self.0.by_user.lock().entry(user).or_default() += 1;
+        }
+    }
+
+    fn remove(&self, tally: &mut Tally, tenant: &str, user: Option<User>) {
+        tally.remove(tenant, 1);
+        let Some(user) = user else { return };
+        let mut by_user = self.0.by_user.lock();
+        match by_user.get_mut(&user) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(by_user.remove(&user)),
+        }
     }
 }
 
@@ -119,17 +177,17 @@ impl Slot {
         &self.pool
     }
 
-    /// Counts it for this tenant from now on, unless that has its share. Returns whether it does.
-    pub fn assign(&self, tenant: &str) -> bool {
-        let mut holder = self.tenant.lock();
-        *holder == tenant
-            || self.pool.0.tally.send_if_modified(|tally| {
-                tally.remove(&holder, 1);
-                let fits = self.pool.fits(tally, tenant);
+    /// Counts it for this tenant and user from now on, unless one of them has its share. Returns whether it does.
+    pub fn assign(&self, tenant: &str, user: Option<User>) -> bool {
+        let (pool, mut holder) = (&self.pool, self.holder.lock());
+        (&*holder.0, holder.1) == (tenant, user)
+            || pool.0.tally.send_if_modified(|tally| {
+                pool.remove(tally, &holder.0, holder.1);
+                let fits = pool.fits(tally, tenant, user);
                 if fits {
-                    tenant.clone_into(&mut holder);
+                    *holder = (tenant.to_owned(), user);
                 }
-                tally.add(&holder, 1);
+                pool.add(tally, &holder.0, holder.1);
                 fits
             })
     }
@@ -137,8 +195,8 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let tenant = self.tenant.get_mut();
-        (self.pool.0.tally).send_modify(|tally| tally.remove(tenant, 1));
+        let (tenant, user) = self.holder.get_mut();
+        (self.pool.0.tally).send_modify(|tally| self.pool.remove(tally, tenant, *user));
     }
 }
 
@@ -147,6 +205,24 @@ mod tests {
     use longspan_proto::share::UNKNOWN;
 
     use super::*;
+
+    #[test]
+    fn a_client_has_a_share_by_its_address_and_then_by_its_identity() {
+        let pool = Pools::default().add("connections", 90);
+        let connect = |address: &str| pool.take(UNKNOWN, Some(User::at(address.parse().unwrap())));
+        let greedy = Vec::from_iter((1..).map_while(|n| connect(&format!("2001:db8::{n}"))));
+        assert_eq!(greedy.len(), 30);
+        let room = RoomName {
+            tenant: "a".parse().unwrap(),
+            room: "math".parse().unwrap(),
+        };
+        let [anna, ben] = ["anna", "ben"].map(|identity| User::new(&room, identity));
+        assert!(greedy.iter().all(|slot| slot.assign("a", anna)));
+        let further = connect("2001:db8::1").unwrap();
+        assert!(!further.assign("a", anna) && further.assign("a", ben));
+        drop((greedy, further));
+        assert!(pool.0.by_user.lock().is_empty());
+    }
 
     // greedy: room calls
     // greedy: group queries
@@ -158,10 +234,10 @@ mod tests {
             tenants,
             ..Tenancy::default()
         });
-        let greedy: Vec<_> = std::iter::from_fn(|| pool.take("a")).collect();
-        let late = pool.take(UNKNOWN).unwrap();
-        assert_eq!((greedy.len(), late.assign("a")), (8, false));
-        assert!(late.assign("b") && greedy[0].assign("a"));
+        let greedy: Vec<_> = std::iter::from_fn(|| pool.take("a", None)).collect();
+        let late = pool.take(UNKNOWN, None).unwrap();
+        assert_eq!((greedy.len(), late.assign("a", None)), (8, false));
+        assert!(late.assign("b", None) && greedy[0].assign("a", None));
         let usage = pools.report().remove(0);
         assert_eq!((usage.used, &*usage.largest_tenant), (9, "a"));
         drop((greedy, late));

@@ -68,9 +68,9 @@ pub(crate) async fn run(node: Handle, host: Arc<HostHandle>) {
         let slot = match &query.request {
             // Its tenant says only where the list continues.
             query::Request::Group(of) if matches!(of.request, Some(Request::Pending(_))) => {
-                slots.take(longspan_proto::share::UNKNOWN)
+                slots.take(longspan_proto::share::UNKNOWN, None)
             }
-            query::Request::Group(of) => slots.take(&of.tenant),
+            query::Request::Group(of) => slots.take(&of.tenant, None),
             _ => None,
         };
         tasks.spawn(async move {

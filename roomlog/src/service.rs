@@ -29,7 +29,7 @@ pub(crate) async fn run(node: Handle, host: Option<Arc<HostHandle>>) {
             Some(call) = state.recv() => call,
             Some(call) = transfer.recv() => call,
         };
-        let permit = permits.take(&call.open().room.tenant);
+        let permit = permits.take(&call.open().room.tenant, None);
         let (calls, stopping) = (calls.clone(), stopping.clone());
         let directory = directory.clone();
         tasks.spawn(async move {

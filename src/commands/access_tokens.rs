@@ -42,7 +42,7 @@ pub struct Options {
     /// The user's display name
     #[arg(long)]
     name: Option<String>,
-    /// The user's role: teacher, assistant or student [default: none, which allows all messages]
+    /// The user's role: teacher, assistant or student [default: none, which allows own topics and a student's messages]
     #[arg(long, conflicts_with = "admin")]
     role: Option<Role>,
     /// Allow publishing

@@ -51,7 +51,7 @@ pub enum Verb {
         #[command(flatten)]
         owner: Owner,
     },
-    /// Revoke a signing key; its tokens are refused, but open sessions continue, except HLS
+    /// Revoke a signing key; its tokens are refused, and their sessions end
     Revoke {
         /// The ID, as listed by `longspan key ls --stored`
         id: String,

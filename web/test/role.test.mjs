@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { load } from "./module.mjs";
 
-const { canDraw, canTeach, isRoomAdmin, titleIn } = await load("classroom/role.ts");
+const { canDraw, canTeach, isRoomAdmin, staffRoleIn, titleIn } = await load("classroom/role.ts");
 const token = (claims) => `x.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.y`;
 
 test("a token that may call others on stage is a teacher's", () => {
@@ -26,6 +26,11 @@ test("a role stands for its grants, and explicit ones change them", () => {
   assert.deepEqual(rights({ role: "student" }), [false, false, false]);
   assert.deepEqual(rights({ role: "student" }, { publish: [{ topic: "board" }] }), [false, false, true]);
   assert.deepEqual(rights({ role: "teacher", roomAdmin: false }), [true, false, true]);
+});
+
+test("others are shown the role of the staff, and an administrator without one as a teacher", () => {
+  const all = [{ role: "assistant" }, { roomAdmin: true }, { role: "student", roomAdmin: true }, { role: "teacher", hidden: true }, {}];
+  assert.deepEqual(all.map((video) => staffRoleIn(token({ video }))), ["assistant", "teacher", null, null, null]);
 });
 
 test("other tokens do not say", () => {

@@ -6,7 +6,7 @@
 //!  "messages":{"publish":[{"topic":"chat","class":["log"]}]}}
 //! ```
 //!
-//! As in LiveKit, a grant that is absent is given: `roomJoin` alone allows everything in the room.
+//! As in LiveKit, a grant that is absent is given: `roomJoin` alone allows everything but running the class.
 //! `video.role` replaces these defaults with those of a [`Role`].
 //! The claim `messages` narrows which messages may be published ([`crate::grants`]). The header's
 //! `kid` or the claim `iss` selects the key, which may belong to one tenant. A token is checked on
@@ -16,8 +16,10 @@
 mod keys;
 pub(crate) mod remote;
 mod server_api;
+mod signer;
 
-pub use self::server_api::Worker;
+pub(crate) use self::signer::Signers;
+pub use self::{server_api::Worker, signer::Signer};
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -30,9 +32,10 @@ use longspan_proto::{
 };
 use parking_lot::RwLock;
 use serde::Deserialize;
+use tokio::sync::watch;
 
 use self::keys::{ALGORITHMS, Key, StoredKeys};
-use crate::grants::Grants;
+use crate::{grants::Grants, sources::Sources};
 
 /// The shortest secret: the hash's own length (RFC 7518 §3.2).
 pub const MIN_SECRET: usize = 32;
@@ -138,7 +141,9 @@ pub struct Access {
     pub issued_ms: u64,
     /// Whether it may publish streams, unless the room says otherwise.
     pub can_publish: bool,
-    /// The same for messages.
+    /// What its streams may consist of, unless the room says otherwise.
+    pub sources: Sources,
+    /// Whether it may publish messages, unless the room says otherwise.
     pub can_publish_data: bool,
     /// Whether it may moderate the room.
     pub is_admin: bool,
@@ -150,6 +155,8 @@ pub struct Access {
     pub hidden: bool,
     /// When the token expires, in seconds since the Unix epoch; never for the anonymous identity.
     pub expires: Option<u64>,
+    /// The key of its token, whose revocation ends its sessions.
+    pub signer: Option<Signer>,
 }
 
 /// Why access is denied.
@@ -245,8 +252,10 @@ pub enum Denied {
     /// The edge is short of CPU.
     #[error("this edge is overloaded (overload.cpu_percent); try another one, or again later")]
     Overloaded,
-    /// The tenant has its share of the edge's connections.
-    #[error("the tenant has its share of this edge's {limit} connections; try another edge")]
+    /// The tenant or the user has its share of the edge's connections.
+    #[error(
+        "the tenant or the user has its share of this edge's {limit} connections; try another edge"
+    )]
     TooManyConnections {
         /// The limit of the edge.
         limit: usize,
@@ -273,13 +282,20 @@ impl Access {
             name: String::new(),
             issued_ms: 0,
             can_publish: true,
+            sources: Sources::ALL,
             can_publish_data: false,
             is_admin: false,
             role: None,
             grants: Grants::Nothing,
             hidden: false,
             expires,
+            signer: None,
         }
+    }
+
+    /// The role that decides whom it may moderate, and who may moderate it. A stream key has none.
+    pub fn rank(&self) -> Option<Role> {
+        self.signer.as_ref().map(|_| rank(self.role, self.is_admin))
     }
 
     /// How long after `now` its session may last; both clocks count from the Unix epoch. `None`: for good.
@@ -323,6 +339,8 @@ impl Denied {
 pub struct Auth {
     keys: RwLock<Keys>,
     stored: RwLock<StoredKeys>,
+    /// Both together, for the sessions that wait for a revocation.
+    pub(crate) signers: watch::Sender<Signers>,
 }
 
 /// The part of the configuration that can be reloaded.
@@ -372,6 +390,7 @@ struct VideoGrants {
     role: serde_json::Value,
     room_join: Option<bool>,
     can_publish: Option<bool>,
+    can_publish_sources: serde_json::Value,
     can_subscribe: Option<bool>,
     can_replay: Option<bool>,
     can_publish_data: Option<bool>,
@@ -382,13 +401,14 @@ struct VideoGrants {
 }
 
 impl VideoGrants {
-    /// A token that has its grants without a role may use that claim for its application's own purposes.
     fn role(&self) -> Result<Option<Role>, Denied> {
-        let needs_role = self.room_join != Some(true) && self.room_admin != true;
-        match self.role.as_str().map(str::parse).transpose() {
-            Err(why) if needs_role => Err(Denied::Invalid(format!("video.role: {why}"))),
-            role => Ok(role.unwrap_or_default()),
-        }
+        let role = match &self.role {
+            serde_json::Value::Null => return Ok(None),
+            serde_json::Value::String(name) => name.parse(),
+            other => other.to_string().parse(),
+        };
+        role.map(Some)
+            .map_err(|why| Denied::Invalid(format!("video.role: {why}")))
     }
 
     fn is_admin(&self, role: Option<Role>) -> bool {
@@ -399,21 +419,37 @@ impl VideoGrants {
 impl Auth {
     /// Fails if the configuration is not safe or allows nobody.
     pub fn new(config: &Config) -> Result<Auth, ConfigError> {
-        Ok(Auth {
+        let auth = Auth {
             keys: RwLock::new(Keys::new(config)?),
             stored: RwLock::default(),
-        })
+            signers: watch::Sender::default(),
+        };
+        auth.announce_signers();
+        Ok(auth)
     }
 
     /// Replaces the keys that the controllers have sent.
     pub(crate) fn set_keyring(&self, keyring: &Keyring) {
+        self.set_keyring_for_new_sessions(keyring);
+        self.announce_signers();
+    }
+
+    /// The same, but no open session ends.
+    pub(crate) fn set_keyring_for_new_sessions(&self, keyring: &Keyring) {
         *self.stored.write() = StoredKeys::new(keyring);
+    }
+
+    fn announce_signers(&self) {
+        self.signers.send_modify(|signers| {
+            let (keys, stored) = (self.keys.read(), self.stored.read());
+            *signers = Signers::new(stored.era, stored.usable(&keys.configured));
+        });
     }
 
     /// Whether some token, or none, would be accepted without a controller.
     pub(crate) fn admits_anybody(&self) -> bool {
         let keys = self.keys.read();
-        keys.is_open || self.stored.read().has_any(&keys.configured)
+        keys.is_open || self.stored.read().usable(&keys.configured).next().is_some()
     }
 
     /// Whether the controllers may find further keys on request.
@@ -421,11 +457,11 @@ impl Auth {
         self.stored.read().has_key_sets
     }
 
-    /// Replaces the configuration for later connections; keeps the old one if the new one is
-    /// refused.
+    /// Replaces the configuration, unless the new one is refused. The sessions of a key that it lacks end.
     pub fn change(&self, config: &Config) -> Result<(), ConfigError> {
         let keys = Keys::new(config)?;
         *self.keys.write() = keys;
+        self.announce_signers();
         Ok(())
     }
 
@@ -445,8 +481,10 @@ impl Auth {
                 Err(Denied::Missing)
             };
         };
-        let (claims, bound) = self.verify(token, |key| key.tenant.clone())?;
-        Auth::grant(claims, bound, room, verb, now)
+        let era = self.stored.read().era;
+        let (claims, (bound, key)) =
+            self.verify(token, |key| (key.tenant.clone(), key.fingerprint))?;
+        Auth::grant(claims, bound, Signer::key(era, key), room, verb, now)
     }
 
     /// The tenant to which this edge is confined.
@@ -469,13 +507,15 @@ impl Auth {
         now: u64,
     ) -> Result<Access, Denied> {
         let claims = dangerous::insecure_decode_claims(token).map_err(unreadable)?;
-        Auth::grant(claims, self.tenant(), room, verb, now)
+        let signer = Signer::unknown(self.stored.read().era, token);
+        Auth::grant(claims, self.tenant(), signer, room, verb, now)
     }
 
     /// What claims allow. `bound`: the tenant of the key that has signed them.
     fn grant(
         claims: Claims,
         bound: Option<Tenant>,
+        signer: Signer,
         room: &Room,
         verb: Verb,
         now: u64,
@@ -520,7 +560,10 @@ impl Auth {
                 identity.len()
             )));
         }
-        let grants = Grants::of_token(role, claims.messages, &identity).map_err(Denied::Invalid)?;
+        // An agent writes captions.
+        let is_trusted = is_admin || video.agent == true;
+        let grants = Grants::of_token(role, claims.messages, is_trusted, &identity)
+            .map_err(Denied::Invalid)?;
         let name = claims
             .name
             .as_ref()
@@ -536,12 +579,14 @@ impl Auth {
             name: name[..name.floor_char_boundary(MAX_NAME)].to_owned(),
             issued_ms: issued_ms(iat, claims.nbf, now),
             can_publish: video.can_publish.unwrap_or(role.is_none_or(Role::teaches)),
+            sources: Sources::read(&video.can_publish_sources).map_err(Denied::Invalid)?,
             can_publish_data: video.can_publish_data != Some(false),
             is_admin,
             role,
             grants,
             hidden: claims.video.hidden == Some(true),
             expires: Some(expires),
+            signer: Some(signer),
         })
     }
 
@@ -599,6 +644,21 @@ impl Keys {
             configured: keys::configured(config)?,
         })
     }
+}
+
+/// The [rank](Access::rank) of a token that somebody else has verified.
+pub fn rank_in(token: &str) -> Result<Role, Denied> {
+    let Claims { video, .. } = dangerous::insecure_decode_claims(token).map_err(unreadable)?;
+    let role = video.role()?;
+    Ok(rank(role, video.is_admin(role)))
+}
+
+fn rank(role: Option<Role>, is_admin: bool) -> Role {
+    role.unwrap_or(if is_admin {
+        Role::Teacher
+    } else {
+        Role::Student
+    })
 }
 
 fn anonymous(room: &Room) -> Access {

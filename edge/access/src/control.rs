@@ -4,9 +4,13 @@ use longspan_proto::{
     control::{Restriction, RoomControl},
     ids::Stream,
     own_stream::{is_own, stream_of},
+    user_token::Role,
 };
 
-use crate::auth::{Access, Denied};
+use crate::{
+    auth::{Access, Denied},
+    sources::Media,
+};
 
 /// When a room was last ended, an identity removed and a stream stopped, by the controller's clock. A session ends
 /// when one of them advances, so clocks need not agree.
@@ -66,13 +70,13 @@ impl Marks {
 }
 
 impl Rights {
-    /// A permission of the room overrides the token.
-    pub fn new(control: &RoomControl, access: &Access) -> Rights {
+    /// A permission of the room overrides the token. `source`: what the token allows of a stream's source.
+    pub fn new(control: &RoomControl, access: &Access, source: Media) -> Rights {
         let set = restriction(control, &access.identity).and_then(|it| it.permissions);
         let set = set.unwrap_or_default();
         Rights {
-            audio: set.audio.unwrap_or(access.can_publish),
-            video: set.video.unwrap_or(access.can_publish),
+            audio: set.audio.unwrap_or(access.can_publish && source.audio),
+            video: set.video.unwrap_or(access.can_publish && source.video),
             messages: set.messages.unwrap_or(access.can_publish_data),
         }
     }
@@ -119,12 +123,12 @@ pub fn check(
     {
         return Err(Denied::StreamStopped);
     }
-    let rights = Rights::new(control, access);
+    let rights = Rights::new(control, access, Media::ALL);
+    let chooses_names = access.can_publish && access.role != Some(Role::Student);
     match (rights.audio || rights.video, access.can_publish) {
-        (true, true) => Ok(()),
-        (true, false) if is_own(stream, &access.identity) => Ok(()),
-        (true, false) => Err(Denied::Forbidden(format!(
-            "without video.canPublish only the streams {0} and {0}-screen may be published",
+        (true, _) if chooses_names || is_own(stream, &access.identity) => Ok(()),
+        (true, _) => Err(Denied::Forbidden(format!(
+            "a student, or a user without video.canPublish, may publish only the streams {0} and {0}-screen",
             stream_of(&access.identity)
         ))),
         (false, true) => Err(Denied::Muted),
@@ -229,6 +233,27 @@ mod tests {
             assert!(!may("安 a", stream), "{stream}");
         }
         assert!(!may("ben", "ben"));
+    }
+
+    #[test]
+    fn a_student_who_may_always_publish_does_not_choose_names() {
+        let may = |role, stream: &str| {
+            let anna = Access {
+                can_publish: true,
+                role,
+                ..student("anna", 0)
+            };
+            check(
+                &RoomControl::default(),
+                &anna,
+                Some(&stream.parse().unwrap()),
+                0,
+            )
+            .is_ok()
+        };
+        assert!(may(Some(Role::Student), "anna") && may(Some(Role::Student), "anna-screen"));
+        assert!(!may(Some(Role::Student), "ms-li"));
+        assert!(may(None, "ms-li") && may(Some(Role::Assistant), "ms-li"));
     }
 
     #[test]

@@ -9,8 +9,8 @@
 //!
 //! A message is allowed if one grant matches its topic, its class and, if it has one, its key; a
 //! grant without classes or keys matches all of them. Topics and keys are patterns: a `*` at the
-//! end matches anything, and `$member` and `$identity` stand for the token's subject. Without the
-//! claim and a role everything is allowed but [`RESERVED`], which only edges write. Pure.
+//! end matches anything, and `$member` and `$identity` stand for the token's subject. Only edges
+//! write [`RESERVED`]. Pure.
 
 mod roles;
 
@@ -38,6 +38,8 @@ const MAX_LISTED: usize = 8;
 pub enum Grants {
     /// Everything but reserved topics and keys.
     All,
+    /// The same, but of the classroom's keys only what these grants allow.
+    OwnTopics(Vec<Grant>),
     /// Nothing.
     Nothing,
     /// What any of these grants allows.
@@ -141,17 +143,22 @@ struct ClaimGrant {
 }
 
 impl Grants {
-    /// Those of a token's role and of its claim together.
+    /// Those of a token's role and of its claim together. With neither, only a token that `is_trusted` runs the classroom.
     pub fn of_token(
         role: Option<Role>,
         claim: Option<serde_json::Value>,
+        is_trusted: bool,
         identity: &str,
     ) -> Result<Grants, String> {
         let claimed = claim
             .map(|claim| Grants::read(claim, identity))
             .transpose()?;
         let Some(role) = role else {
-            return Ok(claimed.unwrap_or(Grants::All));
+            return Ok(match claimed {
+                Some(claimed) => claimed,
+                None if is_trusted => Grants::All,
+                None => Grants::OwnTopics(roles::grants(Role::Student, identity)?),
+            });
         };
         let mut grants = roles::grants(role, identity)?;
         if let Some(Grants::These(more)) = claimed {
@@ -163,7 +170,7 @@ impl Grants {
     /// Whether they allow no message at all.
     pub fn is_empty(&self) -> bool {
         match self {
-            Grants::All => false,
+            Grants::All | Grants::OwnTopics(_) => false,
             Grants::Nothing => true,
             Grants::These(grants) => grants.is_empty(),
         }
@@ -190,8 +197,9 @@ impl Grants {
     pub fn check(&self, class: Class, topic: &str, key: Option<&str>) -> Result<(), Forbidden> {
         let grants = match self {
             Grants::Nothing => return Err(Forbidden::Everything),
-            Grants::All => &[][..],
-            Grants::These(grants) => grants,
+            Grants::OwnTopics(grants) if key.is_some_and(roles::is_classroom_key) => Some(grants),
+            Grants::All | Grants::OwnTopics(_) => None,
+            Grants::These(grants) => Some(grants),
         };
         if topic == RESERVED {
             return Err(reserved("topic", topic));
@@ -199,9 +207,9 @@ impl Grants {
         if let Some(key) = key.filter(|key| is_reserved(key)) {
             return Err(reserved("key", key));
         }
-        if *self == Grants::All {
+        let Some(grants) = grants else {
             return Ok(());
-        }
+        };
         let of_topic: Vec<&Grant> = grants.iter().filter(|g| g.topic.matches(topic)).collect();
         if of_topic.is_empty() {
             return Err(Forbidden::Topic {

@@ -5,18 +5,18 @@ use std::time::Duration;
 use longspan_clock::{unix_ms, unix_seconds};
 use longspan_proto::{
     control::Keyring,
-    ids::{Room, Stream},
+    ids::{Room, Stream, Tenant},
     stream_key::StreamKey,
 };
 use longspan_relay::node::Handle;
 use tokio::{
     sync::Mutex,
     task::spawn_blocking,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
-    auth::{Access, Auth, Denied, Verb, Worker, remote::Verdicts},
+    auth::{Access, Auth, Denied, Signer, Verb, Worker, remote::Verdicts},
     controller::{self, Keys},
     saved_keys::{Saved, SavedKeys},
     stream_key,
@@ -134,14 +134,51 @@ impl Verifier {
         }
     }
 
+    /// Takes each keyring when it arrives, so that the sessions of a revoked key end.
+    pub async fn follow_keys(&self) {
+        let mut sent = self.keys.clone();
+        while sent.changed().await.is_ok() {
+            self.update_keyring();
+        }
+    }
+
+    /// Completes when a key no longer signs for a tenant.
+    pub async fn revoked(&self, signer: &Signer, tenant: &Tenant) -> Denied {
+        let (mut signers, mut valid_in) = (self.auth.signers.subscribe(), signer.era);
+        loop {
+            let (era, mut is_valid) = {
+                let signers = signers.borrow_and_update();
+                (signers.era, signers.has(signer, tenant))
+            };
+            if let Some(token) = &signer.token {
+                let ask = controller::verify_token(&self.node, token);
+                match Box::pin(self.verdicts.check(token, ask)).await {
+                    Err(Denied::KeysUnavailable) => {
+                        sleep(RECONNECT_WAIT).await;
+                        continue;
+                    }
+                    verdict => is_valid = verdict.is_ok(),
+                }
+            }
+            // A store that was restored has a new era, and may lack keys that nobody has revoked.
+            if is_valid {
+                valid_in = era;
+            } else if era == valid_in {
+                return Denied::Invalid("its key was revoked".to_owned());
+            }
+            // `auth` has the sender.
+            let _ = signers.changed().await;
+        }
+    }
+
     /// Takes the controllers' keys if they have changed. Before the first, uses the saved ones while they are valid.
     fn update_keyring(&self) {
         let mut sent = self.keyring.lock();
         if sent.has_changed().unwrap_or(false)
             && let Some(keyring) = &*sent.borrow_and_update()
         {
-            self.auth.set_keyring(keyring);
             self.verdicts.clear();
+            self.auth.set_keyring(keyring);
             *self.restored.lock() = None;
         } else if let Some((saved, is_used)) = &mut *self.restored.lock() {
             let known = self.node.knowledge();
@@ -150,7 +187,7 @@ impl Verifier {
             let is_valid = known.check().is_ok() && age < known.max_age;
             match (std::mem::replace(is_used, is_valid), is_valid) {
                 (false, true) => self.auth.set_keyring(&saved.keyring),
-                (true, false) => self.auth.set_keyring(&saved.revocations()),
+                (true, false) => self.auth.set_keyring_for_new_sessions(&saved.revocations()),
                 _ => {}
             }
         }

@@ -61,7 +61,7 @@ impl Service {
             if let Some(full) = client
                 .connection
                 .as_ref()
-                .filter(|it| !it.assign(&worker.tenant))
+                .filter(|it| !it.assign(&worker.tenant, None))
             {
                 return Err(Denied::TooManyConnections {
                     limit: full.pool().limit(),

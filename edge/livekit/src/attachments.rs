@@ -36,7 +36,8 @@ pub(crate) enum Report {
 pub(crate) struct Attachments {
     context: Arc<Context>,
     watched: BTreeMap<String, Task<View>>,
-    published: BTreeMap<String, Task<Publishing>>,
+    /// Each with its audience, if it is private.
+    published: BTreeMap<String, (Task<Publishing>, Option<watch::Sender<Vec<String>>>)>,
     pub reports: mpsc::Receiver<Report>,
 }
 
@@ -128,25 +129,38 @@ impl Attachments {
         }
     }
 
-    /// Publishes these streams, and no others. A stream that loses a track begins a new generation.
-    pub fn publish(&mut self, wanted: BTreeMap<String, Publishing>) {
+    /// Publishes these streams, and no others. A stream begins a new generation when it loses a track, or becomes private or public.
+    pub fn publish(
+        &mut self,
+        wanted: BTreeMap<String, Publishing>,
+        audience_of: impl Fn(&str) -> Option<Vec<String>>,
+    ) {
         let is_kept = |old: &Option<String>, new: &Option<String>| old.is_none() || old == new;
-        self.published.retain(|name, Task { sections: old, .. }| {
-            let new = wanted.get(name).map(|publishing| &publishing.sections);
-            new.is_some_and(|new| {
-                is_kept(&old.audio, &new.audio)
-                    && is_kept(&old.video, &new.video)
-                    && old.is_encrypted == new.is_encrypted
-            })
-        });
+        self.published
+            .retain(|name, (Task { sections: old, .. }, audience)| {
+                let new = wanted.get(name).map(|publishing| &publishing.sections);
+                new.is_some_and(|new| {
+                    is_kept(&old.audio, &new.audio)
+                        && is_kept(&old.video, &new.video)
+                        && old.is_encrypted == new.is_encrypted
+                        && audience.is_some() == audience_of(name).is_some()
+                })
+            });
         for (name, publishing) in wanted {
             let (context, stream) = (self.context.clone(), name.clone());
+            let allowed = audience_of(&name);
             let start = || {
-                Task::start(Sections::default(), publishing.clone(), |it| {
-                    context.keep_publishing(stream, it)
-                })
+                let (audience, followed) = allowed.clone().map(watch::channel).unzip();
+                let run = |it| context.keep_publishing(stream, it, followed);
+                (
+                    Task::start(Sections::default(), publishing.clone(), run),
+                    audience,
+                )
             };
-            let task = self.published.entry(name).or_insert_with(start);
+            let (task, audience) = self.published.entry(name).or_insert_with(start);
+            if let Some((audience, allowed)) = audience.as_ref().zip(allowed) {
+                audience.send_if_modified(|known| std::mem::replace(known, allowed) != *known);
+            }
             task.sections.clone_from(&publishing.sections);
             task.set(publishing);
         }
@@ -169,7 +183,8 @@ impl Context {
         sections: &Sections,
         view: &watch::Receiver<View>,
     ) -> Result<(), OpenError> {
-        let permit = self.authorize(Verb::Watch, stream).await?;
+        let mut permit = self.authorize(Verb::Watch, stream).await?;
+        permit.meet.is_in_audience = sections.is_private;
         self.subscriber.watch(permit, sections, view.clone()).await
     }
 
@@ -224,10 +239,12 @@ impl Context {
         self: Arc<Self>,
         stream: String,
         mut publishing: watch::Receiver<Publishing>,
+        audience: Option<watch::Receiver<Vec<String>>>,
     ) {
         let why = loop {
             let published = async {
-                let permit = self.authorize(Verb::Publish, &stream).await?;
+                let mut permit = self.authorize(Verb::Publish, &stream).await?;
+                permit.meet.audience.clone_from(&audience);
                 self.publisher.publish(permit, publishing.clone()).await
             };
             match published.await {
@@ -253,7 +270,10 @@ impl Context {
                 Err(
                     PublishError::Refused(OpenError::Publish(Refused::GoingAway(_)))
                     | PublishError::Ended(
-                        End::Stopping | End::Denied(Denied::Expired | Denied::Residency { .. }),
+                        End::Stopping
+                        | End::Denied(
+                            Denied::Expired | Denied::Invalid(_) | Denied::Residency { .. },
+                        ),
                     ),
                 ) => return,
                 Err(why) => break why.to_string(),

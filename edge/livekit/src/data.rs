@@ -55,7 +55,8 @@ impl Sender {
         if !permission.can_publish_data {
             return Err("forbidden");
         }
-        if let Some(topic) = topic.filter(|_| *grants != Grants::All) {
+        if let Some(topic) = topic.filter(|_| matches!(grants, Grants::These(_) | Grants::Nothing))
+        {
             let class = if is_reliable {
                 Class::Log
             } else {

@@ -160,6 +160,7 @@ impl Jobs {
             "video": {
                 "room": job.room.as_ref()?.name,
                 "roomJoin": true,
+                "agent": true,
                 "canPublish": wanted.is_none_or(|it| it.can_publish),
                 "canSubscribe": wanted.is_none_or(|it| it.can_subscribe),
                 "canPublishData": wanted.is_none_or(|it| it.can_publish_data),

@@ -20,6 +20,7 @@ mod agents;
 mod announced;
 mod api;
 mod attachments;
+mod audience;
 mod backlog;
 mod bridge;
 mod claims;

@@ -10,7 +10,7 @@ use livekit_protocol::{
     video_layer::Mode,
 };
 use longspan_media::{Kind, VideoSource};
-use longspan_proto::own_stream::stream_with;
+use longspan_proto::own_stream::{FURTHER, stream_with};
 use longspan_webrtc::Publishing;
 
 use crate::{
@@ -18,9 +18,8 @@ use crate::{
     sdp::{Direction, Section},
 };
 
-/// What follows the identity in the names of a client's streams.
+/// What follows the identity in the name of a shared screen.
 const SCREEN: &str = "-screen";
-const FURTHER: [&str; 2] = ["~t2", "~t3"];
 
 /// Tracks that are announced and have no section. Beyond it the oldest is forgotten: a client may give one up silently.
 const MAX_PENDING: usize = 8;

@@ -62,6 +62,8 @@ pub(crate) struct Subscriptions {
     denied: BTreeSet<TrackId>,
     /// The streams with an encrypted track.
     encrypted: BTreeSet<String>,
+    /// Those that only certain users may watch.
+    private: BTreeSet<String>,
     sections: Vec<Section>,
     /// The participant whose video comes first on a narrow link.
     pub speaker: String,
@@ -72,21 +74,6 @@ pub(crate) struct Subscriptions {
 pub(crate) struct Permissions {
     pub allowed: Vec<TrackId>,
     pub denied: Vec<TrackId>,
-}
-
-fn is_allowed(publisher: &Record, track: &str, subscriber: &ParticipantInfo) -> bool {
-    let Some(audience) = publisher
-        .audience
-        .as_ref()
-        .filter(|it| !it.all_participants)
-    else {
-        return true;
-    };
-    audience.track_permissions.iter().any(|it| {
-        let is_named =
-            it.participant_identity == subscriber.identity || it.participant_sid == subscriber.sid;
-        is_named && (it.all_tracks || it.track_sids.iter().any(|sid| sid == track))
-    })
 }
 
 impl Subscriptions {
@@ -126,6 +113,10 @@ impl Subscriptions {
             .filter(|it| is_encrypted(it))
             .map(|it| it.stream.clone())
             .collect();
+        let private = others.values().filter(|record| record.is_private());
+        self.private = (private.flat_map(|record| &record.info.tracks))
+            .map(|it| it.stream.clone())
+            .collect();
         for record in others.values() {
             for info in &record.info.tracks {
                 known.insert(&info.sid);
@@ -133,7 +124,7 @@ impl Subscriptions {
                     participant: record.info.sid.clone(),
                     track: info.sid.clone(),
                 };
-                if !is_allowed(record, &info.sid, own) {
+                if !record.allows(&info.sid, &own.identity, &own.sid) {
                     denied.insert(id);
                 } else if can_subscribe
                     && *self.choices.get(&info.sid).unwrap_or(&self.is_automatic)
@@ -303,6 +294,7 @@ impl Subscriptions {
                 .entry(info.stream.clone())
                 .or_insert((Sections::default(), without_video));
             sections.is_encrypted = self.encrypted.contains(&info.stream);
+            sections.is_private = self.private.contains(&info.stream);
             if section.kind == Kind::Audio {
                 sections.audio = Some(section.mid.clone());
             } else {

@@ -96,6 +96,9 @@ pub struct Catalog {
     /// Its frames are end-to-end encrypted, so only LiveKit's clients can play them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_encrypted: bool,
+    /// The only identities that may watch it. Absent: everybody may. A generation has one from its start, or never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audience: Option<Vec<String>>,
     /// The publisher's program, from its metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encoder: Option<String>,
@@ -276,6 +279,7 @@ impl Default for Catalog {
             transcoding_error: None,
             is_screen: false,
             is_encrypted: false,
+            audience: None,
             encoder: None,
             opus: None,
             has_voice: false,

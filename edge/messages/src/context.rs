@@ -2,7 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use longspan_relay::pools::{Pool, Slot};
+use longspan_access::auth::Access;
+use longspan_relay::pools::{Pool, Slot, User};
 use longspan_rooms::{Rooms, clock::Clock};
 use tokio::sync::watch;
 
@@ -34,8 +35,9 @@ impl Context {
     }
 
     /// One of the [`Limits::members`] that may be connected; `None` at the limit.
-    pub(crate) fn slot(&self, tenant: &str) -> Option<Slot> {
-        self.members.take(tenant)
+    pub(crate) fn slot(&self, access: &Access) -> Option<Slot> {
+        let user = User::new(&access.room, &access.identity);
+        self.members.take(&access.room.tenant, user)
     }
 
     /// How long a room is followed after its last member left: nobody reconnects to an edge that admits nobody.

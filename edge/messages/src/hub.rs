@@ -192,7 +192,9 @@ impl Hub {
         request: &Request,
     ) -> Result<(), NotQueued> {
         let mut state = self.lock();
-        if matches!(request, Request::Publish(_)) && !state.rate.allows(now) {
+        if let Request::Publish(message) = request
+            && !state.rate.allows(now, message)
+        {
             let limit = self.limits.room_rate;
             return Err(NotQueued::RateLimited { limit });
         }

@@ -14,6 +14,7 @@ use longspan_access::grants::{self, Forbidden};
 use longspan_proto::{
     ids::{RoomName, SessionId},
     time::Time,
+    user_token::Role,
     wire::{
         envelope::{Class, Envelope, MAX_BODY},
         room::{Answer, Request},
@@ -83,8 +84,8 @@ pub struct Member {
     name: Arc<str>,
     room: RoomName,
     permissions: Permissions,
-    /// The `name` in its token.
-    display_name: Option<Box<str>>,
+    /// What the others learn of its token.
+    introduction: Option<Body>,
     /// It may publish nothing, whatever its grants.
     is_muted: bool,
     limits: Limits,
@@ -163,7 +164,7 @@ impl Member {
             room,
             permissions,
             is_muted: false,
-            display_name: None,
+            introduction: None,
             phase: Phase::New,
             backlog: Backlog::default(),
             connected_at: now,
@@ -183,20 +184,29 @@ impl Member {
         }
     }
 
-    /// Sets the `name` in its token; empty: it has none.
-    pub fn with_display_name(mut self, name: &str) -> Member {
+    /// Sets the `name` in its token, which may be empty, and its rank.
+    pub fn with_introduction(mut self, name: &str, rank: Option<Role>) -> Member {
         /// Characters beyond these are left out.
         const SHOWN: usize = 100;
-        self.display_name = (!name.is_empty()).then(|| name.chars().take(SHOWN).collect());
+        let name =
+            (!name.is_empty()).then(|| ("name", String::from_iter(name.chars().take(SHOWN))));
+        let role = rank
+            .filter(|rank| rank.teaches())
+            .map(|rank| ("role", rank.name().to_owned()));
+        let fields = name.into_iter().chain(role);
+        let body =
+            serde_json::Map::from_iter(fields.map(|(key, value)| (key.into(), value.into())));
+        self.introduction = (!body.is_empty())
+            .then(|| serde_json::from_value(body.into()).ok())
+            .flatten();
         self
     }
 
     /// The body of a message with the topic or a key of [`grants::NAME`]. None if it is not the member's own.
-    fn own_name(&self, publish: &Publish) -> Option<Body> {
+    fn own_name(&self, publish: &Publish) -> Option<&Body> {
         let is_own = publish.key == Some(format!("{}/{}", grants::NAME, self.name));
         let is_valid = is_own && publish.topic == grants::NAME && publish.class == Class::State;
-        let name = self.display_name.as_ref().filter(|_| is_valid)?;
-        serde_json::from_value(serde_json::json!({"name": name})).ok()
+        self.introduction.as_ref().filter(|_| is_valid)
     }
 
     /// Forbids or allows publishing.

@@ -147,7 +147,7 @@ impl Messages {
         context.rooms.admission.admit(WEBSOCKET)?;
         let limit = context.limits.members;
         let slot = context
-            .slot(&access.room.tenant)
+            .slot(access)
             .ok_or(JoinRefused::TooManyMembers { limit })?;
         let room = context.rooms.get(&access.room)?;
         let mut membership = self.join(
@@ -175,7 +175,7 @@ impl Messages {
                     member: member
                         .skipping(skips)
                         .with_history(history)
-                        .with_display_name(&permit.access.name),
+                        .with_introduction(&permit.access.name, permit.access.rank()),
                     membership,
                     permit: &permit,
                     rights: permit.rights(),
@@ -199,7 +199,7 @@ impl Messages {
 
     /// Publishes for a user of another protocol. `None` at the limit of members.
     pub fn poster(self: &Arc<Self>, room: Arc<Room>, access: &Access) -> Option<Poster> {
-        let (name, slot) = (name(access), self.context.slot(&access.room.tenant)?);
+        let (name, slot) = (name(access), self.context.slot(access)?);
         // Without a name it gets no direct message, which would count as delivered.
         let membership = self.join(
             room,

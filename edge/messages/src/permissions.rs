@@ -1,10 +1,10 @@
-//! How a room's state changes what a token allows: the chat lock and the pen (docs/developer/messages.md). Pure.
+//! How a room's state changes what a token allows: the chat lock, the pen and teachers' places on the stage (docs/developer/messages.md). Pure.
 
 use longspan_access::{
     auth::Access,
-    grants::{Forbidden, Grants},
+    grants::{Forbidden, Grants, NAME},
 };
-use longspan_proto::wire::envelope::Class;
+use longspan_proto::{user_token::Role, wire::envelope::Class};
 use serde_json::json;
 
 use crate::{view::View, wire::Publish};
@@ -20,17 +20,19 @@ const BUNDLES: &str = "board/ink/";
 pub struct Permissions {
     grants: Grants,
     ignores_chat_lock: bool,
+    is_assistant: bool,
 }
 
 impl Permissions {
     /// Those of a user.
     pub fn of(access: &Access) -> Permissions {
         let grants = access.grants.clone();
-        // Students' tokens without a role often allow everything.
+        // An agent's token allows everything.
         let may_lock =
             grants != Grants::All && grants.check(Class::State, "room", Some(CHAT_LOCK)).is_ok();
         Permissions {
             grants,
+            is_assistant: access.role == Some(Role::Assistant),
             ignores_chat_lock: may_lock || access.is_admin || access.identity.is_empty(),
         }
     }
@@ -47,6 +49,15 @@ impl Permissions {
         match (self.grants.check(class, topic, key), topic, key) {
             (Ok(()), "chat", _) if self.is_chat_locked(member, view) && !is_committed() => {
                 Err(Forbidden::ChatLocked)
+            }
+            (Ok(()), _, Some(key))
+                if self.is_assistant && is_teachers(key, view) && !is_committed() =>
+            {
+                Err(Forbidden::Key {
+                    requested: key.to_owned(),
+                    topic: topic.to_owned(),
+                    allowed: "an assistant cannot moderate a teacher".to_owned(),
+                })
             }
             (Err(why), BOARD, Some(key))
                 if !self.grants.is_empty() && is_drawing(member, class, key) =>
@@ -79,6 +90,13 @@ impl Permissions {
                 .is_ok()
         })
     }
+}
+
+/// Whether this is a teacher's place on the stage. Her page obeys it.
+fn is_teachers(key: &str, view: &View) -> bool {
+    let member = key.strip_prefix("stage/");
+    let introduction = member.and_then(|member| view.get(&format!("{NAME}/{member}")));
+    introduction.is_some_and(|it| json!(it.body)["role"] == Role::Teacher.name())
 }
 
 fn is_drawing(member: &str, class: Class, key: &str) -> bool {

@@ -1,8 +1,21 @@
 //! Rate limiting.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
-use longspan_proto::time::Time;
+use longspan_proto::{
+    time::Time,
+    wire::envelope::{Envelope, SessionId},
+};
+
+use crate::limits::Limits;
+
+/// All connections of a member in a room together get the rate and the burst of this many.
+// limit: connections of a user whose messages get their full rate | room | `room_rate_limited`
+const CONNECTIONS: u32 = 4;
+/// A room remembers each session for ten minutes, so a member's first message in one counts as this many.
+const NEW_SESSION: u32 = 20;
+/// So many of a member's sessions are known as not new: those of its devices and tabs.
+const SESSIONS: usize = 8;
 
 /// A rate limit with a burst: the generic cell rate algorithm (ITU-T I.371 §A), whose state is one
 /// timestamp.
@@ -35,9 +48,84 @@ impl Rate {
     }
 }
 
+/// The rate of a room's messages at one edge, and each member's share of it.
+#[derive(Debug)]
+pub struct RoomRate {
+    all: Rate,
+    unused_share: Rate,
+    /// By member, with its latest sessions. Those that are unused again are removed when it has no spare capacity.
+    shares: HashMap<String, (Rate, Vec<SessionId>)>,
+}
+
+impl RoomRate {
+    /// Nothing is used yet.
+    pub fn new(limits: &Limits) -> RoomRate {
+        let share = |of_one: u32| of_one.saturating_mul(CONNECTIONS);
+        RoomRate {
+            all: Rate::new(limits.room_rate, limits.room_burst),
+            unused_share: Rate::new(share(limits.member.rate), share(limits.member.burst)),
+            shares: HashMap::new(),
+        }
+    }
+
+    /// Whether another message is allowed now; counts it if so.
+    pub fn allows(&mut self, now: Time, Envelope { from, session, .. }: &Envelope) -> bool {
+        if self.shares.len() == self.shares.capacity() {
+            self.shares.retain(|_, (share, _)| now < share.due);
+            self.shares.reserve(self.shares.len() + 1);
+        }
+        let unused = || (self.unused_share.clone(), Vec::new());
+        let (share, sessions) = self.shares.entry(from.clone()).or_insert_with(unused);
+        if !share.allows(now) {
+            return false;
+        }
+        if !sessions.contains(session) {
+            share.due = share.due + share.interval * (NEW_SESSION - 1);
+            sessions.truncate(SESSIONS - 1);
+            sessions.insert(0, *session);
+        }
+        self.all.allows(now)
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use longspan_proto::{ids::RoomName, wire::envelope::Class};
+
     use super::*;
+
+    #[test]
+    fn one_member_leaves_most_of_a_rooms_rate_and_sessions_to_the_others() {
+        let message = |from: &str, session: u32| Envelope {
+            room: RoomName {
+                tenant: "a".parse().unwrap(),
+                room: "math".parse().unwrap(),
+            },
+            session: SessionId(u128::from(session).to_be_bytes()),
+            n: 1,
+            class: Class::Log,
+            topic: "chat".into(),
+            key: None,
+            expected: None,
+            revision: 0,
+            from: from.into(),
+            recipient: None,
+            at: 0,
+            seq: 0,
+            body: Default::default(),
+        };
+        // For ten seconds, Anna sends five times the room's rate.
+        for (sessions, expected) in [(4, 2_700..2_800), (u32::MAX, 135..145)] {
+            let (mut rate, mut allowed) = (RoomRate::new(&Limits::default()), 0);
+            for n in 0..50_000 {
+                let now = Time::ZERO + Duration::from_micros(200) * n;
+                allowed += u32::from(rate.allows(now, &message("anna", n % sessions)));
+                assert!(n % 10 > 0 || rate.allows(now, &message(&n.to_string(), 0)));
+            }
+            assert!(expected.contains(&allowed), "{allowed}");
+            assert!(rate.shares.len() < 250, "{}", rate.shares.len());
+        }
+    }
 
     #[test]
     fn a_burst_then_the_rate() {

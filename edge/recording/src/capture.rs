@@ -224,7 +224,7 @@ impl Capture {
             |generation, it| is_wanted(&prelude, generation, it),
         )
         .await;
-        if let Some(refused) = reader.encrypted() {
+        if let Some(refused) = reader.withheld() {
             let mut state = self.room.state();
             let is_over = state.wait_for(|state| {
                 let origin = state.as_ref().and_then(|it| self.room.origin(it, &stream));

@@ -28,6 +28,7 @@ const CACHED_MS: u64 = 12_000;
 
 pub(crate) const LOST: &str = "lost";
 const ENCRYPTED: &str = "encrypted";
+const PRIVATE: &str = "private";
 const DAMAGED: &str = "damaged";
 
 /// Something that is missing.
@@ -40,7 +41,7 @@ pub struct Gap {
     /// Its end.
     pub end_ms: u64,
     /// `lost`: no recorder stored it. `damaged`: its object is missing or has changed. `encrypted`: it was
-    /// end-to-end encrypted.
+    /// end-to-end encrypted. `private`: only certain users could watch it.
     pub reason: String,
     /// The slide that was shown in this time, as `DECK/PAGE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -163,6 +164,8 @@ fn missing_media(index: &Index, stream: &Stream, time: &Range<u64>) -> Vec<Missi
         };
         let reason = if publication.is_encrypted {
             ENCRYPTED
+        } else if publication.is_private {
+            PRIVATE
         } else {
             LOST
         };

@@ -13,8 +13,7 @@ use longspan_proto::{
     ids::{NodeId, Room, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
-use longspan_relay::pools::Slot;
-use tokio::time::sleep;
+use longspan_relay::pools::{Slot, User};
 
 use crate::{
     permit::{Meet, Permit},
@@ -25,9 +24,6 @@ use crate::{
 
 /// How long a user waits for a room that only a controller can open. An election takes less.
 const ELECTION_WAIT: Duration = Duration::from_secs(8);
-
-/// How often the key of a session that outlasts its token is checked.
-const KEY_CHECK: Duration = Duration::from_secs(5);
 
 /// What a client presents, and how it is connected.
 #[derive(Clone, Copy)]
@@ -158,6 +154,7 @@ impl Rooms {
             .check(|| auth_request(&permit, credential.address))
             .await?;
         if attends {
+            self.check_name(&permit).await?;
             self.check_control(&mut permit, true)?;
         }
         Ok(permit)
@@ -173,6 +170,7 @@ impl Rooms {
         let mut permit = Permit::new(session.access.clone(), session.protocol, verb, Some(stream));
         (permit.address, permit.room) = (session.address, session.room.clone());
         permit.meet.clone_from(&session.meet);
+        permit.verifier.clone_from(&session.verifier);
         if let Some(address) = permit.address {
             self.webhook
                 .check(|| auth_request(&permit, address))
@@ -243,13 +241,17 @@ impl Rooms {
             return Err(Denied::Forbidden(why));
         }
         if let Some(connection) = credential.connection
-            && !connection.assign(&access.room.tenant)
+            && !connection.assign(
+                &access.room.tenant,
+                User::new(&access.room, &access.identity),
+            )
         {
             let limit = connection.pool().limit();
             return Err(Denied::TooManyConnections { limit });
         }
         let mut permit = Permit::new(access, credential.protocol, verb, stream);
         permit.key = key;
+        permit.verifier = Some(self.verifier.clone());
         permit.address = Some(credential.address);
         permit.room = self.get(&permit.access.room).ok();
         if let Some(room) = &permit.room {
@@ -274,19 +276,6 @@ impl Rooms {
         }
         self.check_control(&mut permit, false)?;
         Ok(permit)
-    }
-
-    /// Completes when the key of a session's token is revoked. The token was valid at `began`, in Unix seconds.
-    pub async fn key_revoked(&self, token: &str, room: &Room, began: u64) -> Denied {
-        loop {
-            sleep(KEY_CHECK).await;
-            let checked = self
-                .verifier
-                .check_token(Some(token), room, Verb::Join, Some(began));
-            if let Err(denied @ (Denied::UnknownKey | Denied::Invalid(_))) = checked.await {
-                return denied;
-            }
-        }
     }
 
     /// Checks the token of an agent's worker.
@@ -316,6 +305,7 @@ impl Rooms {
             let session = Session {
                 protocol: permit.protocol.name,
                 published,
+                rank: access.rank(),
                 is_agent: permit.meet.is_agent,
                 livekit: permit.meet.livekit.clone(),
                 ..Session::default()

@@ -23,6 +23,7 @@ mod room;
 mod rooms;
 pub mod roster;
 pub mod sessions;
+pub mod standing;
 pub mod steering;
 pub mod survey;
 

@@ -7,16 +7,18 @@ use std::{
 
 use bytes::Bytes;
 use longspan_access::{
+    Verifier,
     auth::{Access, Denied, Verb},
     control::{self, Marks, Rights},
+    sources::Media,
 };
 use longspan_clock::{unix_ms, unix_time};
 use longspan_proto::{
     ids::{RoomName, Stream},
     stream_key::StreamKey,
 };
-use longspan_relay::node::RoomView;
-use tokio::time::sleep;
+use longspan_relay::{node::RoomView, pools::User};
+use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -36,6 +38,8 @@ pub struct Permit {
     pub(crate) stream: Option<Stream>,
     /// The key that the user presented. It may be revoked later.
     pub key: Option<StreamKey>,
+    /// Knows when the key of its token is revoked.
+    pub(crate) verifier: Option<Arc<Verifier>>,
     /// The room whose control applies.
     pub(crate) room: Option<Arc<Room>>,
     /// None: the room's control was not known yet.
@@ -61,11 +65,16 @@ pub struct Meet {
     pub is_agent: bool,
     /// What its events have as `RoomEvent.livekit`.
     pub livekit: Bytes,
+    /// The only identities that may watch the stream that it publishes. None: everybody may.
+    pub audience: Option<watch::Receiver<Vec<String>>>,
+    /// The stream that it watches is private, and its session has checked that it belongs to the audience.
+    pub is_in_audience: bool,
 }
 
 /// Follows what a user may publish.
 pub struct RightsWatch {
     access: Access,
+    source: Media,
     state: Option<RoomView>,
     current: Rights,
 }
@@ -82,7 +91,7 @@ impl RightsWatch {
                 .as_ref()
                 .and_then(|it| it.control.as_ref())
         {
-            self.current = Rights::new(control, &self.access);
+            self.current = Rights::new(control, &self.access, self.source);
         }
         self.current
     }
@@ -113,6 +122,7 @@ impl Permit {
             verb,
             stream,
             key: None,
+            verifier: None,
             room: None,
             marks: None,
             attendance: None,
@@ -121,6 +131,11 @@ impl Permit {
             shed: Arc::default(),
             meet: Meet::default(),
         }
+    }
+
+    /// Whose share of the edge's limits it uses.
+    pub fn user(&self) -> Option<User> {
+        User::new(&self.access.room, &self.access.identity)
     }
 
     /// The stream that it allows to publish.
@@ -136,10 +151,16 @@ impl Permit {
 
     /// What the user may publish, which a moderator can change at any time.
     pub fn rights(&self) -> RightsWatch {
+        self.rights_for(Media::ALL)
+    }
+
+    /// The same for a stream, of whose source the token allows this.
+    pub fn rights_for(&self, source: Media) -> RightsWatch {
         let mut state = self.room.as_ref().map(|room| room.state());
         state.iter_mut().for_each(RoomView::mark_changed);
         RightsWatch {
-            current: Rights::new(&Default::default(), &self.access),
+            current: Rights::new(&Default::default(), &self.access, source),
+            source,
             access: self.access.clone(),
             state,
         }
@@ -150,8 +171,8 @@ impl Permit {
         self.log.get().inspect(|log| log.set_end(reason));
     }
 
-    /// Completes when the session must end: its token has expired, the room's control or residency ends it, or the
-    /// edge sheds it.
+    /// Completes when the session must end: its token has expired or its key is revoked, the room's control or
+    /// residency ends it, or the edge sheds it.
     pub fn ended(&self) -> impl Future<Output = Denied> + Send + use<> {
         let left = self.access.time_left(unix_time());
         let expired = async move {
@@ -162,12 +183,18 @@ impl Permit {
         async move {
             let denied = tokio::select! {
                 Some(denied) = expired => denied,
+                Some(denied) = permit.revoked() => denied,
                 Some(denied) = permit.withdrawn() => denied,
                 () = permit.shed.cancelled() => Denied::Overloaded,
             };
             permit.set_end(denied.slug());
             denied
         }
+    }
+
+    async fn revoked(&self) -> Option<Denied> {
+        let (verifier, signer) = (self.verifier.as_ref()?, self.access.signer.as_ref()?);
+        Some(verifier.revoked(signer, &self.access.room.tenant).await)
     }
 
     async fn withdrawn(&self) -> Option<Denied> {

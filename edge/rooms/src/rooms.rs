@@ -65,7 +65,7 @@ pub struct Rooms {
     /// The embedded forwarding node.
     pub node: Handle,
     /// Private, so that no protocol can accept a token without the rest of [`Rooms::authorize`].
-    pub(crate) verifier: Verifier,
+    pub(crate) verifier: Arc<Verifier>,
     /// Calls the application.
     pub webhook: Webhook,
     /// Whether the edge is draining or stopping.
@@ -113,7 +113,7 @@ impl Rooms {
         let steering = Steering::new(node.clone(), config.steering);
         steering.restore(&verifier.shared_key());
         Rooms {
-            verifier,
+            verifier: Arc::new(verifier),
             webhook: config.webhook,
             admission: Admission::new(node.clone()),
             steering,
@@ -134,7 +134,7 @@ impl Rooms {
         }
     }
 
-    /// Follows drains, saves keys and removes unused rooms, until the edge stops.
+    /// Follows drains and keys, saves the keys and removes unused rooms, until the edge stops.
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let sweep = async {
@@ -146,6 +146,7 @@ impl Rooms {
             let all = async {
                 tokio::join!(
                     self.admission.follow_directory(),
+                    self.verifier.follow_keys(),
                     self.verifier.save_keys(),
                     sweep
                 )
@@ -167,7 +168,10 @@ impl Rooms {
             return Ok(entry.room.clone());
         }
         let limit = self.slots.limit();
-        let slot = self.slots.take(&name.tenant).ok_or(TooMany { limit })?;
+        let slot = self
+            .slots
+            .take(&name.tenant, None)
+            .ok_or(TooMany { limit })?;
         let room = Arc::new(Room::new(name, &self.node));
         let entry = Entry {
             room: room.clone(),

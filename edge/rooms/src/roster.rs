@@ -4,7 +4,7 @@
 //! quotas (all participants), presence and LiveKit's list ([members](Roster::members)).
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     ops::Bound,
 };
 
@@ -14,12 +14,18 @@ use longspan_proto::{
     control::{self, RoomControl},
     hash::{FNV_OFFSET, fnv1a},
     ids::Stream,
+    own_stream::is_owner,
+    user_token::Role,
 };
+
+use crate::standing::{Standing, Target};
 
 /// A participant or member stays for this long after its last session, in ms, so that a reconnect is no leave and join.
 const RECONNECT_MS: u64 = 3_000;
 /// The same after an HLS request: players request a playlist at least once per segment.
 pub(crate) const HLS_MS: u64 = 15_000;
+/// The users who have left and whose ranks are remembered. When it is full, only the teachers are kept.
+const MAX_FORMER: usize = 10_000;
 
 /// A participant has joined or left, or a stream has started or ended. Times are Unix ms.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,6 +91,8 @@ pub struct Roster {
     elsewhere: Elsewhere,
     /// Participants that are here and elsewhere.
     in_both: u32,
+    /// The ranks of those who have left, by [`hash`].
+    former: HashMap<u64, Role>,
     last_session: u64,
 }
 
@@ -95,6 +103,8 @@ pub struct Session {
     pub protocol: &'static str,
     /// The stream that it publishes.
     pub published: Option<Stream>,
+    /// The [rank](longspan_access::auth::Access::rank) of its token.
+    pub rank: Option<Role>,
     /// Whether it makes the user a member whom others see.
     pub is_listed: bool,
     /// The user has no token, and a random name in place of an identity. A guest is no participant.
@@ -134,6 +144,8 @@ struct Participant {
     name: String,
     is_guest: bool,
     is_counted: bool,
+    /// The highest of its sessions.
+    rank: Option<Role>,
     joined_ms: u64,
     /// None until the room's control is known.
     marks: Option<Marks>,
@@ -245,6 +257,35 @@ impl Roster {
             || self.elsewhere.identities.contains(&hash(identity))
     }
 
+    /// The number of an identity's sessions.
+    pub(crate) fn sessions(&self, identity: &str) -> usize {
+        self.by_identity
+            .get(identity)
+            .map_or(0, |it| it.sessions.len())
+    }
+
+    /// What this edge knows of an identity, or of those who own or publish a stream.
+    pub(crate) fn standing(&self, target: &Target) -> Standing {
+        let mut standing = Standing::default();
+        for (identity, it) in self.participants() {
+            let is_meant = match target {
+                Target::Identity(meant) => identity == meant,
+                Target::Stream(stream) => {
+                    let is_owner = is_owner(stream, identity);
+                    standing.has_owner |= is_owner;
+                    let mut published = it.sessions.iter().flat_map(|(_, it)| &it.published);
+                    is_owner || published.any(|published| **published == **stream)
+                }
+            };
+            standing.has_teacher |= it.rank == Some(Role::Teacher);
+            standing.add_rank(it.rank.filter(|_| is_meant));
+        }
+        if let (Target::Identity(identity), None) = (target, standing.rank()) {
+            standing.add_rank(self.former.get(&hash(identity)).copied());
+        }
+        standing
+    }
+
     pub(crate) fn hashes(&self) -> impl Iterator<Item = u64> {
         self.by_identity
             .iter()
@@ -294,6 +335,7 @@ impl Roster {
                 name: name.into(),
                 is_guest: session.is_guest,
                 is_counted,
+                rank: None,
                 joined_ms: now_ms,
                 marks: control.map(|it| Marks::new(it, identity, None)),
                 sessions: Vec::new(),
@@ -303,6 +345,7 @@ impl Roster {
                 hls_until_ms: 0,
             }
         });
+        participant.rank = participant.rank.max(session.rank);
         let listed = (session.protocol, u64::MAX);
         if session.is_listed && participant.listed.replace(listed).is_none() {
             self.members.present += 1;
@@ -370,6 +413,15 @@ impl Roster {
         if let Some(mut participant) = self.by_identity.remove(identity) {
             self.members.unlist(identity, &mut participant);
             self.uncounted -= u32::from(!participant.is_counted);
+            if self.former.len() >= MAX_FORMER {
+                let teachers = self
+                    .former
+                    .drain()
+                    .filter(|(_, rank)| *rank == Role::Teacher);
+                self.former = teachers.take(MAX_FORMER / 2).collect();
+            }
+            self.former
+                .extend(participant.rank.map(|rank| (hash(identity), rank)));
             if !participant.is_guest {
                 notify(left);
             }

@@ -14,7 +14,11 @@ use longspan_relay::node::IncomingCall;
 use prost::Message;
 use tokio::{task::JoinSet, time::timeout};
 
-use crate::{room::Room, rooms::Rooms};
+use crate::{
+    room::Room,
+    rooms::Rooms,
+    standing::{Standing, Target},
+};
 
 /// How long an edge has to answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,6 +40,9 @@ pub struct Question {
     /// The answer waits until the room action with this ID is in effect; empty: it does not wait.
     #[prost(string, tag = 3)]
     pub action: String,
+    /// The answer has the standing of this one.
+    #[prost(oneof = "Target", tags = "4, 5")]
+    pub target: Option<Target>,
 }
 
 /// Who is in the room at one edge.
@@ -53,6 +60,9 @@ pub struct Answer {
     /// The edge does not record the room.
     #[prost(bool, tag = 4)]
     pub is_no_recorder: bool,
+    /// Of the question's target.
+    #[prost(message, optional, tag = 5)]
+    pub standing: Option<Standing>,
 }
 
 /// The answers by edge.
@@ -163,6 +173,7 @@ impl Rooms {
                 viewers: room.viewers(),
                 members: room.members(),
                 is_no_recorder: Arc::strong_count(&room.recorders) == 1,
+                standing: (question.target.as_ref()).map(|it| room.roster.lock().standing(it)),
             },
             _ => Answer {
                 is_no_recorder: true,

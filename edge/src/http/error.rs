@@ -211,6 +211,7 @@ impl From<WatchError> for ApiError {
                 (StatusCode::NOT_FOUND, None)
             }
             WatchError::Encrypted => (StatusCode::CONFLICT, None),
+            WatchError::Private => (StatusCode::FORBIDDEN, None),
             WatchError::Silent { .. } => (StatusCode::GATEWAY_TIMEOUT, None),
             WatchError::Unavailable { .. } | WatchError::Stopping => {
                 (StatusCode::SERVICE_UNAVAILABLE, None)

@@ -20,7 +20,7 @@ use longspan_proto::{
     ids::{self, Stream},
 };
 use longspan_rooms::{Action, Permit, Protocol, Room};
-use longspan_streams::Streams;
+use longspan_streams::{Streams, subscribe::WatchError};
 use longspan_tracker::{Full, IDLE_TIMEOUT, MAX_MESSAGE, Network, Swarm};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -70,6 +70,11 @@ pub(super) async fn open(
             "p2p_disabled",
             message,
         ));
+    }
+    // Peers would pass the segments on to anybody.
+    let catalog = streams.catalog(&room, &stream).await;
+    if catalog.is_some_and(|it| it.audience.is_some()) {
+        return Err(WatchError::Private.into());
     }
     let swarm = Swarm {
         room: room.name().clone(),

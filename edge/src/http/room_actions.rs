@@ -22,7 +22,7 @@ use longspan_proto::{
     ids::{Generation, Stream},
 };
 use longspan_recording::RecordError;
-use longspan_rooms::{Room, moderation::Moderation, survey::Question};
+use longspan_rooms::{Room, moderation::Moderation, standing::Target, survey::Question};
 use serde::de::DeserializeOwned;
 
 use super::error::ApiError;
@@ -53,6 +53,35 @@ fn unavailable(why: String) -> ApiError {
 }
 
 impl Request<'_> {
+    /// Whom it moderates other than its actor, and whether it takes something from them.
+    pub fn target(&self) -> Option<(Target, bool)> {
+        let (kind, name, verb) = self.parts();
+        let forbids =
+            |it: PermissionsRequest| [it.audio, it.video, it.messages].contains(&Some(false));
+        let restricts = match verb {
+            "unban" => false,
+            "permissions" => self.body().is_ok_and(forbids),
+            _ => true,
+        };
+        let target = match kind {
+            _ if self.method == Method::GET || name.is_empty() => return None,
+            "participants" if name != self.actor => Target::Identity(name.to_owned()),
+            "streams" => Target::Stream(name.to_owned()),
+            _ => return None,
+        };
+        Some((target, restricts))
+    }
+
+    /// The kind of object, its name and the verb. An identity may contain a slash.
+    fn parts(&self) -> (&str, &str, &str) {
+        let (kind, rest) = self
+            .operation
+            .split_once('/')
+            .unwrap_or((self.operation, ""));
+        let (name, verb) = rest.rsplit_once('/').unwrap_or(("", rest));
+        (kind, name, verb)
+    }
+
     /// `None`: the operation needs a controller.
     pub async fn serve(&self) -> Result<Option<Response>, ApiError> {
         let (TenantQuery { tenant }, own) = (self.query()?, &self.room.name().tenant);
@@ -60,12 +89,7 @@ impl Request<'_> {
             let why = format!("this token is for the tenant {own}, not for {named}");
             return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", why));
         }
-        // An identity may contain a slash.
-        let (kind, rest) = self
-            .operation
-            .split_once('/')
-            .unwrap_or((self.operation, ""));
-        let (name, verb) = rest.rsplit_once('/').unwrap_or(("", rest));
+        let (kind, name, verb) = self.parts();
         let response = match (self.method.as_str(), kind, name, verb) {
             ("GET", "", "", "") => Json(self.view().await).into_response(),
             ("GET", "participants", "", "") => Json(self.participants().await?).into_response(),

@@ -84,6 +84,9 @@ pub(super) async fn forward(
         uri: &uri,
         body: &request.body,
     };
+    if let Some(((target, restricts), rank)) = local.target().zip(permit.access.rank()) {
+        (shared.rooms.check_rank(&room, rank, target, restricts)).await?;
+    }
     if controller::acts_at_once(node)
         && let Some(response) = local.serve().await?
     {

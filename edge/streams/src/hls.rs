@@ -165,7 +165,7 @@ impl Streams {
         rendition: Option<Track>,
     ) -> Result<FeedRef<HlsFeed>, WatchError> {
         let selection = select(permit, rendition)?;
-        let known = match self.registry.get::<HlsFeed>(&selection) {
+        let known = match self.running_feed(permit, &selection) {
             // All edges give a segment the same number, so a player notices nothing when it is sent to another one.
             Some(feed) if !feed.has_ended() && !self.rooms.admission.hands_over() => {
                 return Ok(feed);
@@ -174,9 +174,10 @@ impl Streams {
         };
         self.rooms.admission.admit(permit.protocol)?;
         match self.check_published(&selection).await {
-            Ok(()) => self.feed(&selection, self.limits.hls_linger, || {
-                HlsFeed::new(self.clock)
-            }),
+            Ok(()) => {
+                let create = || HlsFeed::new(self.clock);
+                Box::pin(self.feed_for(permit, &selection, self.limits.hls_linger, create)).await
+            }
             Err(error @ WatchError::UnknownTrack { .. }) => Err(error),
             // Its playlist says that the stream has ended.
             Err(error) => known.ok_or(error),
@@ -189,7 +190,15 @@ impl Streams {
         permit: &Permit,
         rendition: Option<Track>,
     ) -> Option<FeedRef<HlsFeed>> {
-        self.registry.get(&select(permit, rendition).ok()?)
+        self.running_feed(permit, &select(permit, rendition).ok()?)
+    }
+
+    fn running_feed(&self, permit: &Permit, selection: &Selection) -> Option<FeedRef<HlsFeed>> {
+        let shared = self.registry.get::<HlsFeed>(selection);
+        if shared.as_ref().is_some_and(|feed| !feed.has_ended()) {
+            return shared;
+        }
+        self.registry.get(&selection.only_for(permit)).or(shared)
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use longspan_proto::ids::{RoomName, Stream};
-use longspan_relay::pools::{Pool, Slot};
+use longspan_relay::pools::{Pool, Slot, User};
 use metrics::gauge;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -100,6 +100,7 @@ impl Registry {
     pub(crate) fn get_or_insert<F: Feed>(
         &self,
         selection: &Selection,
+        user: Option<User>,
         create: impl FnOnce() -> Result<(F, Reader), WatchError>,
     ) -> Result<(FeedRef<F>, Option<Reader>), WatchError> {
         let mut streams = self.streams.lock();
@@ -111,7 +112,7 @@ impl Registry {
         let slot = match feeds {
             Some(feeds) if feeds.len() >= MAX_FEEDS => None,
             Some(feeds) => feeds.iter().find_map(|feed| feed.slot.lock().clone()),
-            None => self.slots.take(&selection.room.tenant).map(Arc::new),
+            None => self.slots.take(&selection.room.tenant, user).map(Arc::new),
         };
         let limit = self.slots.limit();
         let slot = slot.ok_or(WatchError::TooManyStreams { limit })?;
@@ -218,6 +219,11 @@ impl<F> FeedRef<F> {
     /// For the feed's own task, which is no user.
     pub(crate) fn parts(&self) -> (Arc<F>, Arc<Entry>) {
         (self.feed.clone(), self.entry.clone())
+    }
+
+    /// What the feed receives.
+    pub fn selection(&self) -> &Selection {
+        &self.entry.selection
     }
 
     /// Why the feed has ended although its stream continues.

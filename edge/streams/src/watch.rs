@@ -9,13 +9,13 @@ use longspan_proto::{
     ids::{RoomName, Stream, Track},
     time::Time,
 };
-use longspan_relay::pools::Slot;
+use longspan_relay::pools::{Slot, User};
 use longspan_rooms::{CountGuard, Permit, Room, metrics::Session};
 
 use crate::{
     registry::{Feed, FeedRef, Watched},
     streams::Streams,
-    subscribe::{Reader, Selection, StartAt, WatchError},
+    subscribe::{Reader, Selection, StartAt, Viewers, WatchError},
 };
 
 /// An admitted viewer. It counts towards the edge's limit and in its room until dropped.
@@ -32,8 +32,29 @@ impl Selection {
         let stream = permit.stream(Verb::Watch)?.clone();
         Ok(Selection {
             rendition,
+            viewers: match permit.meet.is_in_audience {
+                true => Viewers::Checked,
+                false => Viewers::Anybody,
+            },
             ..Selection::new(permit.access.room.clone(), stream)
         })
+    }
+
+    /// The same for the permit's user alone, who may be in the audience of a private stream.
+    pub(crate) fn only_for(&self, permit: &Permit) -> Selection {
+        Selection {
+            viewers: Viewers::Only(permit.access.identity.clone()),
+            ..self.clone()
+        }
+    }
+
+    /// What the permit's user gets in place of this, if the stream is private.
+    fn private(&self, permit: &Permit, catalog: &Catalog) -> Result<Option<Selection>, WatchError> {
+        if self.check_access(catalog) != Err(WatchError::Private) {
+            return Ok(None);
+        }
+        let own = self.only_for(permit);
+        own.check_access(catalog).map(|()| Some(own))
     }
 }
 
@@ -76,15 +97,17 @@ impl Streams {
     }
 
     /// The feed of this type for `selection`. If none runs, `create` makes one, which runs until its stream ends, it
-    /// has been unused for `linger`, the deadline of a drain passes, or the edge stops.
+    /// has been unused for `linger`, the deadline of a drain passes, or the edge stops. A stream counts for the share of
+    /// the `user` who requests it first.
     pub fn feed<F: Feed>(
         self: &Arc<Self>,
         selection: &Selection,
+        user: Option<User>,
         linger: Duration,
         create: impl FnOnce() -> F,
     ) -> Result<FeedRef<F>, WatchError> {
         let create = || Ok((create(), self.subscribe(selection.clone(), F::START)?));
-        let (shared, reader) = self.registry.get_or_insert(selection, create)?;
+        let (shared, reader) = self.registry.get_or_insert(selection, user, create)?;
         if let Some(reader) = reader {
             let (streams, (feed, entry)) = (self.clone(), shared.parts());
             let Selection { room, stream, .. } = selection.clone();
@@ -105,11 +128,29 @@ impl Streams {
         Ok(shared)
     }
 
+    /// The same for a viewer, who gets a feed of its own if the stream is private, and none unless it is in the audience.
+    pub async fn feed_for<F: Feed>(
+        self: &Arc<Self>,
+        permit: &Permit,
+        selection: &Selection,
+        linger: Duration,
+        create: impl Fn() -> F,
+    ) -> Result<FeedRef<F>, WatchError> {
+        // Most streams are public, and their media need not wait for the catalog.
+        let shared = self.feed(selection, permit.user(), linger, &create)?;
+        let room = self.rooms.get(&selection.room)?;
+        let catalog = self.catalog(&room, &selection.stream).await;
+        let private = catalog.map_or(Ok(None), |it| selection.private(permit, &it))?;
+        private.map_or(Ok(shared), |own| {
+            self.feed(&own, permit.user(), linger, create)
+        })
+    }
+
     /// Admits a viewer, unless the edge is full, overloaded or going away.
     pub fn admit_viewer(&self, permit: &Permit) -> Result<Seat, WatchError> {
         self.rooms.admission.admit(permit.protocol)?;
         let limit = self.limits.viewers;
-        let slot = self.viewers.take(&permit.access.room.tenant);
+        let slot = self.viewers.take(&permit.access.room.tenant, permit.user());
         let slot = slot.ok_or(WatchError::TooManyViewers { limit })?;
         self.admit_within_headroom(permit)?;
         let room = self.rooms.get(&permit.access.room)?;

@@ -117,7 +117,7 @@ async fn browsers_hear_encoders_that_send_aac() {
 }
 
 /// Publishes the frames of the sample lesson, and a tone of 440 Hz in Opus.
-async fn publish_opus(mut publisher: Publisher) {
+pub async fn publish_opus(mut publisher: Publisher) {
     let mut tags = Loop::new(&std::fs::read(LESSON).unwrap(), None).unwrap();
     let mut encoder = OpusEncoder::new(48_000, Channels::Mono, Application::Audio).unwrap();
     let started = Instant::now();

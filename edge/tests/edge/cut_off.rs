@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use futures_util::FutureExt;
 use longspan_proto::{
     control::{
         self, Directory, Keyring, KnownStreamKey, Loads, RoomState, Snapshot, SnapshotEntry,
@@ -52,7 +53,7 @@ fn keyring() -> Message {
     Message::Keyring(Keyring {
         keys: ["school", "backend"].map(key).into(),
         superseded: vec!["school".into()],
-        has_key_sets: false,
+        ..Keyring::default()
     })
 }
 
@@ -148,7 +149,7 @@ impl Backbone {
     }
 
     /// Admits a viewer, or with a stream a publisher. The error is the slug and the message.
-    async fn admit(&self, secret: &str, stream: Option<&str>) -> Result<Permit, String> {
+    pub async fn admit(&self, secret: &str, stream: Option<&str>) -> Result<Permit, String> {
         let credential = Credential {
             secret: Some(secret),
             address: [127, 0, 0, 1].into(),
@@ -278,6 +279,59 @@ async fn relays_know_the_stream_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn nobody_moderates_or_impersonates_the_teacher_at_another_edge() {
+    let ([here, there], _relay) = country().await;
+    tokio::join!(here.cut_off(), there.cut_off());
+    let [teacher, assistant] = [("ms-li", "teacher"), ("mr-wu", "assistant")]
+        .map(|(name, role)| token(name, json!({"role": role})));
+    let anna = token("anna", json!({}));
+    let start = async |edge: &Backbone, permit: Result<Permit, String>| {
+        let streams = edge.edge.streams();
+        streams.publish(permit.unwrap(), Default::default()).await
+    };
+    let mut early = start(&here, here.admit(&anna, Some("ms-li")).await)
+        .await
+        .unwrap();
+    let of_teacher = there.admit(&teacher, None).await.unwrap();
+    let is_known = async || here.administer("", Value::Null, 200).await["edges"][1].is_object();
+    eventually("the other edge", is_known).await;
+
+    here.assert_refuses(
+        &anna,
+        Some("ms-li-screen"),
+        "belongs to another participant",
+    )
+    .await;
+    here.admit(&anna, Some("board")).await.unwrap();
+    here.admit(&assistant, Some("ms-li-screen")).await.unwrap();
+    let _own = start(&there, there.admit(&teacher, Some("ms-li")).await)
+        .await
+        .unwrap();
+    assert_eq!(
+        within("Anna loses it", early.ended()).await.slug(),
+        "superseded"
+    );
+
+    for (operation, body, status) in [
+        ("participants/ms-li/remove", json!({}), 403),
+        ("participants/ms%2Dli/ban", json!({"ttl_s": 60}), 403),
+        (
+            "participants/ms-li/permissions",
+            json!({"audio": false}),
+            403,
+        ),
+        ("participants/ms-li/unban", json!({}), 403),
+        ("streams/ms-li-screen/stop", json!({}), 403),
+        ("participants/anna/remove", json!({}), 200),
+        ("participants/stranger/remove", json!({}), 200),
+    ] {
+        let path = format!("/api/v1/rooms/math/{operation}");
+        here.call(&path, &assistant, body, status).await;
+    }
+    assert_eq!(of_teacher.ended().now_or_never(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_teacher_moderates_the_students_of_another_edge() {
     let ([here, there], _relay) = country().await;
     tokio::join!(here.cut_off(), there.cut_off());
@@ -332,7 +386,9 @@ async fn a_teacher_moderates_the_students_of_another_edge() {
         .await;
     let assistant = token("mr-wu", json!({"role": "assistant"}));
     for (operation, status) in [
-        ("participants/carl/remove", 200),
+        ("participants/anna/permissions", 400),
+        ("participants/7b%2Fbob/remove", 200),
+        ("participants/stranger/remove", 403),
         ("end", 403),
         ("%65nd/", 403),
         ("recordings/start", 403),

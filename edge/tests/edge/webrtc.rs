@@ -1,5 +1,6 @@
 //! WHIP and WHEP share authorization, limits and the lifecycle of publishers with the other protocols.
 
+use futures_util::future::join_all;
 use longspan_edge::Limits;
 use serde_json::json;
 
@@ -39,6 +40,22 @@ async fn an_offer_above_the_limit_is_told_to_come_again() {
         "{}",
         refused.headers
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_user_leaves_places_for_others_to_connect() {
+    let limits = Limits {
+        webrtc_connecting: 30,
+        ..Limits::default()
+    };
+    let edge = Backbone::with(false, limits).await;
+    let offer = async |identity| {
+        let path = format!("/whep/math/li?token={}", token(identity, json!({})));
+        post(&edge, &path, "application/sdp", OFFER).await.status
+    };
+    let statuses = join_all((0..30).map(|_| offer("anna"))).await;
+    assert_eq!(statuses.iter().filter(|it| **it == 201).count(), 10);
+    assert_eq!(offer("ben").await, 201);
 }
 
 #[tokio::test(flavor = "multi_thread")]

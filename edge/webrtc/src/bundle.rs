@@ -89,8 +89,7 @@ impl Server {
                     "a new session needs a stream".to_owned(),
                 )));
             };
-            let (opened, connection, _) =
-                self.open(&user.room.tenant, offer, Direction::Both).await?;
+            let (opened, connection, _) = self.open(&user, offer, Direction::Both).await?;
             let bundle = self.bundle(&opened.name);
             let bundle = bundle.ok_or(OpenError::Streams("the session has ended".to_owned()))?;
             let mut bundle = bundle.lock().await;

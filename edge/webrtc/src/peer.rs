@@ -76,8 +76,7 @@ impl Server {
         labels: Labels,
         is_primary: bool,
     ) -> Result<(Peer, mpsc::Receiver<PeerEvent>), OpenError> {
-        let busy = OfferError::Busy(self.connecting.limit());
-        let take = || self.connecting.take(&permit.access.room.tenant).ok_or(busy);
+        let take = || self.take_connecting(&permit.access);
         let connecting = is_primary.then(take).transpose()?;
         let (now, credentials) = (Instant::now(), credentials());
         let name = credentials.ufrag.clone();

@@ -39,6 +39,8 @@ pub struct Sections {
     pub video: Option<String>,
     /// The clients encrypt its frames.
     pub is_encrypted: bool,
+    /// Only certain users may watch it.
+    pub is_private: bool,
 }
 
 /// How a client's stream is published.

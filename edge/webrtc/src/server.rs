@@ -12,8 +12,11 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use longspan_access::auth::Denied;
-use longspan_rooms::{TooMany, metrics, pools::Pool};
+use longspan_access::auth::{Access, Denied};
+use longspan_rooms::{
+    TooMany, metrics,
+    pools::{Pool, Slot, User},
+};
 use longspan_streams::{Streams, publish::Refused, subscribe::WatchError};
 use longspan_task::essential;
 use parking_lot::Mutex;
@@ -273,15 +276,21 @@ impl Server {
         })
     }
 
+    /// A place among the connecting clients.
+    pub(crate) fn take_connecting(&self, access: &Access) -> Result<Slot, OfferError> {
+        let user = User::new(&access.room, &access.identity);
+        let slot = self.connecting.take(&access.room.tenant, user);
+        slot.ok_or(OfferError::Busy(self.connecting.limit()))
+    }
+
     /// Accepts an offer. The session has no stream yet.
     pub(crate) async fn open(
         &self,
-        tenant: &str,
+        access: &Access,
         offer: String,
         direction: Direction,
     ) -> Result<(Opened, Connection, Vec<Line>), OfferError> {
-        let connecting = self.connecting.take(tenant);
-        let connecting = connecting.ok_or(OfferError::Busy(self.connecting.limit()))?;
+        let connecting = self.take_connecting(access)?;
         let now = Instant::now();
         let credentials = credentials();
         let stun_name = credentials.ufrag.clone();

@@ -57,13 +57,14 @@ impl Server {
     /// Accepts a viewer's offer. The stream need not be published yet.
     pub fn play(&self, permit: Permit, offer: String) -> BoxFuture<'_, Result<Opened, OpenError>> {
         Box::pin(async move {
-            let tenant = permit.access.room.tenant.clone();
             // It has asked for this stream, and may not get the louder ones.
             let admitted = Admitted {
                 only_loudest: false,
                 ..self.admit_viewer(permit)?
             };
-            let (opened, connection, lines) = self.open(&tenant, offer, Direction::Out).await?;
+            let (opened, connection, lines) = self
+                .open(&admitted.permit.access, offer, Direction::Out)
+                .await?;
             let started = self.start_playing(
                 admitted,
                 &connection,
@@ -104,7 +105,7 @@ impl Server {
         // The viewer reports a failure.
         let _ = self
             .streams
-            .feed(&selection, self.streams.limits.linger, RtcFeed::new);
+            .feed(&selection, None, self.streams.limits.linger, RtcFeed::new);
     }
 
     /// Adds the stream to a session, until it ends or the viewer must leave. The task ends with it.
@@ -133,9 +134,11 @@ impl Server {
             .rooms
             .get(&selection.room)
             .map_err(WatchError::from)?;
-        let feed = streams.feed(&selection, streams.limits.linger, RtcFeed::new)?;
+        let feed = streams
+            .feed_for(&permit, &selection, streams.limits.linger, RtcFeed::new)
+            .await?;
         if let Some(catalog) = streams.catalog(&room, &selection.stream).await {
-            selection.check(&catalog)?;
+            feed.selection().check(&catalog)?;
             check_playable(&catalog.for_player(player), player).map_err(|why| match why {
                 Unplayable::Offer(why) => OpenError::Offer(why),
                 Unplayable::Stream(why) => OpenError::Unplayable(why),

@@ -46,9 +46,8 @@ impl Server {
     ) -> BoxFuture<'a, Result<Opened, OpenError>> {
         Box::pin(async move {
             // An invalid offer must not claim the stream, so it is checked before the claim.
-            let (opened, connection, lines) = self
-                .open(&permit.access.room.tenant, offer, Direction::In)
-                .await?;
+            let (opened, connection, lines) =
+                self.open(&permit.access, offer, Direction::In).await?;
             let publishing = Publishing {
                 reconnects: user_agent.contains(OBS),
                 ..Publishing::of(source)

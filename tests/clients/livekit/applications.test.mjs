@@ -143,6 +143,20 @@ test("applications", async (t) => {
       ["egress_started EGRESS_ACTIVE", "egress_updated EGRESS_ENDING", "egress_ended EGRESS_COMPLETE"]);
   });
 
+  await t.test("a camera that only a proctor may see is private on every protocol, and is not recorded", async (t) => {
+    await world.join(t, "anna", hk, world.token("exam", "anna"));
+    await world.join(t, "proctor", sg, world.token("exam", "proctor"));
+    const started = await start("exam");
+    await world.python('anna.me.set_track_subscription_permissions(allow_all_participants=False, participant_permissions=[rtc.ParticipantTrackPermission(participant_identity="proctor", allow_all=True)])');
+    await world.python("anna.publish()");
+    await world.plays("proctor", "anna/audio", "anna/video");
+    const response = await get(`/live/exam/anna.flv?token=${world.token("exam", "ben")}`);
+    assert.deepEqual([response.status, (await response.json()).error], [403, "private_stream"]);
+    await within("the proctor's playlist", async () => (await get(`/hls/exam/anna/index.m3u8?token=${world.token("exam", "proctor")}`)).ok);
+    const { status, error } = await stop(started);
+    assert.deepEqual([status, error], ["EGRESS_FAILED", "streams that only certain users may watch are not recorded"]);
+  });
+
   await t.test("an encrypted meeting plays only for its clients, and is not recorded", async (t) => {
     await world.join(t, "anna", hk, world.token("secret", "anna"), { key: "sesame" });
     await world.join(t, "ben", sg, world.token("secret", "ben"), { key: "sesame" });

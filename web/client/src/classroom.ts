@@ -220,10 +220,18 @@ export const viewOf = (from: State, sheet: string) => read<View>(from, "board/vi
   view.sheet === sheet && [view.x, view.y, view.width, view.height].every(isNumber) && Math.min(view.width, view.height) >= 100));
 
 /** The name in a member's token, once it has `introduce`d itself; or one that the backend has set. */
-export function nameOf(from: State, member: string): string | null {
+export const nameOf = (from: State, member: string) => introduced(from, member, "name");
+
+/** The same for the role of a teacher or an assistant. Null for everybody else. */
+export function roleOf(from: State, member: string): "teacher" | "assistant" | null {
+  const role = introduced(from, member, "role");
+  return role === "teacher" || role === "assistant" ? role : null;
+}
+
+function introduced(from: State, member: string, field: string): string | null {
   const key = `longspan.name/${member}`;
   const isTrusted = [member, ""].includes(from.get(key)?.from ?? "");
-  return read<{ name: string }>(from, key, ({ name }) => isTrusted && typeof name === "string")?.name ?? null;
+  return read<Record<string, string>>(from, key, (body) => isTrusted && typeof body[field] === "string")?.[field] ?? null;
 }
 
 /** Whether it has the form of a language tag (BCP 47). */

@@ -62,6 +62,7 @@ export const chinese: Record<Key, string> = {
   handRaised: "{0}举手了。",
   ellipsis: "⋯", manage: "管理{0}", cancel: "取消", dismiss: "关闭",
   manageHint: "禁言后也无法举手和投票。被移出的学生需要新的链接才能返回。",
+  "role.teacher": "老师", "role.assistant": "助教",
   muteChat: "禁言", unmuteChat: "解除禁言", chatMuted: "已禁言", chatMutedYou: "老师已将你禁言", expel: "移出课堂",
   end: "下课", endTitle: "为所有人结束课堂？", endHint: "所有人（包括你）都将断开连接，房间将关闭一小时。",
   "failed.permit": "无法更改{0}的权限。", "failed.remove": "无法移出{0}。", "failed.end": "无法结束课堂。",

@@ -60,6 +60,7 @@ export const english = {
   handRaised: "{0} raised a hand.",
   ellipsis: "⋯", manage: "Manage {0}", cancel: "Cancel", dismiss: "Dismiss",
   manageHint: "Muting chat also blocks hands and votes. A removed student needs a new link to return.",
+  "role.teacher": "teacher", "role.assistant": "assistant",
   muteChat: "Mute chat", unmuteChat: "Unmute chat", chatMuted: "chat muted", chatMutedYou: "Your chat is muted", expel: "Remove from class",
   end: "End class", endTitle: "End the class for everyone?", endHint: "Everyone is disconnected, including you. The room stays closed for an hour.",
   "failed.permit": "Could not change the permissions of {0}.", "failed.remove": "Could not remove {0}.", "failed.end": "Could not end the class.",

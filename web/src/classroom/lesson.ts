@@ -26,7 +26,7 @@ import { OwnStatus } from "./own-status";
 import { People } from "./people";
 import { PollTab } from "./poll";
 import { acrossReload } from "./reload";
-import { canDraw, canTeach, identityIn, isRoomAdmin, nameIn, roleIn } from "./role";
+import { canDraw, canTeach, identityIn, isRoomAdmin, nameIn, roleIn, staffRoleIn } from "./role";
 import { rosterOf } from "./roster";
 import { sheetIn, ShownState } from "./shown-state";
 import { t } from "./text";
@@ -230,11 +230,12 @@ export class Lesson implements LessonContext {
 
   /** Each name is a key of the state and a message to all, so in a large class only those who take part have one. */
   private introduce(): void {
-    const name = userToken === null ? "" : nameIn(userToken);
-    if (!name || !this.log || this.introduced === this.log) return;
+    const name = nameIn(userToken ?? "") || null;
+    const staffRole = staffRoleIn(userToken ?? "");
+    if (!(name ?? staffRole) || !this.log || this.introduced === this.log) return;
     this.introduced = this.log;
     // Without a name the others see the identity.
-    if (schema.nameOf(this.liveState, this.me) !== name) this.client?.publish(schema.introduce(this.me)).catch(() => {});
+    if (schema.nameOf(this.liveState, this.me) !== name || schema.roleOf(this.liveState, this.me) !== staffRole) this.client?.publish(schema.introduce(this.me)).catch(() => {});
   }
 
   /** An edge has admitted this member, but no welcome will name it. A teacher needs a name for her stream. */
@@ -292,7 +293,7 @@ export class Lesson implements LessonContext {
       if (this.log && this.wantedGroup !== null && !this.group) this.enter(null);
       this.report({ name: this.name || undefined, alias: this.names[0] === this.me ? undefined : this.names[0], group: this.group?.room });
       const isListed = this.livePresent.isWhole && this.livePresent.members.includes(this.me);
-      if (this.me && (isListed || this.liveState.has(`stage/${this.me}`))) this.introduce();
+      if (this.me && (isListed || this.isTeacher || this.liveState.has(`stage/${this.me}`))) this.introduce();
       if (this.log && this.isTeacher) this.moderation.update();
       if (this.log && this.isTeacher && this.moderation.admin && !this.replay) {
         this.appUsers.update(this.moderation.admin, candidates(this.state, this.present, this.streams, this.me));

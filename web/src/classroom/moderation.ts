@@ -26,7 +26,7 @@ export class Moderation {
 
   /** `reporter` returns what shows a failure, or the edges that were not reached. */
   constructor(
-    private readonly lesson: Pick<LessonContext, "state" | "me" | "roster" | "nameOf">,
+    private readonly lesson: Pick<LessonContext, "state" | "me" | "roster" | "nameOf" | "isPresenter">,
     private readonly reporter: () => (text: string) => void,
   ) {}
 
@@ -76,11 +76,15 @@ export class Moderation {
     this.wereGroupsOpen = areOpen;
   }
 
+  /** Edges refuse an assistant's moderation of a teacher. */
+  reaches(member: string): boolean { return this.lesson.isPresenter || schema.roleOf(this.lesson.state, member) !== "teacher"; }
+
   private async permitOnStage(member: string, permissions: Permissions): Promise<boolean> {
     return member !== this.lesson.me && !this.inGroups.has(member) && this.permit(member, permissions);
   }
 
   private async permit(member: string, permissions: Permissions): Promise<boolean> {
+    if (!this.reaches(member)) return false;
     const lane = [...member].reduce((sum, it) => sum + it.charCodeAt(0), 0) % LANES;
     const send = () => this.request(t("failed.permit", this.lesson.nameOf(member)), (admin) => admin.permit(member, permissions));
     const sent = Promise.resolve(this.lanes.get(lane)).then(send);

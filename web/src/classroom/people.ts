@@ -107,9 +107,11 @@ export class People {
     const label = t(hasPen ? "takePen" : "givePen", name);
     const pen = !isMe && !this.lesson.appUsers.lacksPage(member)
       && h("button", { type: "button", "data-action": "pen", class: hasPen && "on", "aria-label": label, title: label }, icon("pen"));
+    const role = schema.roleOf(this.lesson.state, member);
     return h("li", { "data-member": member }, h("span", { class: isMe ? "name me" : "name" }, isMe ? t("you", name) : name),
+      role && h("span", { class: "dim role" }, t(`role.${role}`)),
       this.lesson.isTeacher && schema.isChatMuted(this.lesson.state, member) && h("span", { class: "dim" }, t("chatMuted")),
-      ...children, this.lesson.isTeacher && h("span", { class: "actions" }, ...buttons, pen, manage));
+      ...children, this.lesson.isTeacher && this.lesson.moderation.reaches(member) && h("span", { class: "actions" }, ...buttons, pen, manage));
   }
 
   private button(action: Action, text: Key, attributes = {}): Child {
@@ -166,7 +168,7 @@ export class People {
     void this.lesson.publish(schema.mute(isMuted ? { all: true, except: [me] } : null));
     for (const { member, stage } of schema.stageOf(state)) {
       const isTeacher = member === me || state.get(`stage/${member}`)?.from === member;
-      if (!isTeacher && stage.audio === isMuted) void this.allowAudio(member, !isMuted);
+      if (!isTeacher && this.lesson.moderation.reaches(member) && stage.audio === isMuted) void this.allowAudio(member, !isMuted);
     }
   }
 

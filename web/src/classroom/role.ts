@@ -29,6 +29,12 @@ export function nameIn(token: string): string {
   return typeof claims?.name === "string" && claims.video?.hidden !== true ? claims.name : "";
 }
 
+/** The role that others are shown. */
+export function staffRoleIn(token: string): unknown {
+  if (claimsOf(token)?.video?.hidden === true) return null;
+  return isStaff(token) ? roleIn(token) : (roleIn(token) ?? null) === null && isRoomAdmin(token) ? "teacher" : null;
+}
+
 /** The name that edges give its member; "" if they choose one. */
 export function identityIn(token: string): string {
   const identity = claimsOf(token)?.sub;

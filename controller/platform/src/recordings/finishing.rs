@@ -67,12 +67,12 @@ impl Recording {
         else {
             return;
         };
-        let is_encrypted = self.has_encrypted_stream();
+        let withheld = self.withheld();
         let it = &mut self.progress;
         let is_changed = (it.gaps, it.missing_ms) != (summary.gaps, summary.missing_ms);
         let away = it.recorders.iter().find(|recorder| !recorder.is_done);
         let why_empty = match (it.streams, away) {
-            (0, _) if is_encrypted => super::recording::ENCRYPTED.into(),
+            (0, _) if let Some(why) = withheld => why.into(),
             (0, None) => "nothing was recorded".into(),
             (0, Some(Recorder { edge, .. })) => {
                 format!("nothing is stored yet; the spool of {edge} may still have it")
@@ -87,7 +87,7 @@ impl Recording {
             .is_some_and(|it| !std::mem::replace(&mut it.has_published, true));
         it.worker.take_if(|_| is_done);
         it.finished += u32::from(is_new);
-        if summary.is_empty || (is_encrypted && summary.streams == 0) {
+        if summary.is_empty || (withheld.is_some() && summary.streams == 0) {
             self.fail(facts, why_empty);
         } else if is_new && (it.failure.take().is_some() || it.finished == 1) {
             self.announce(facts, RoomEventType::RecordingReady);

@@ -22,7 +22,8 @@ pub(super) const MAX_MS: u64 = 24 * 3_600_000;
 /// How long an edge that is gone is waited for.
 pub(super) const GONE_MS: u64 = 7 * 24 * 3_600_000;
 
-pub(super) const ENCRYPTED: &str = "end-to-end encrypted streams cannot be recorded";
+const ENCRYPTED: &str = "end-to-end encrypted streams cannot be recorded";
+const PRIVATE: &str = "streams that only certain users may watch are not recorded";
 
 /// One recording of a room.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -419,12 +420,13 @@ impl Recording {
         outage.is_some_and(|outage| outage.reports.values().all(|is_whole| !is_whole))
     }
 
-    /// Whether a stream that it should have is end-to-end encrypted.
-    pub fn has_encrypted_stream(&self) -> bool {
-        self.progress
-            .published
-            .iter()
-            .any(|it| it.publication.is_encrypted)
+    /// Why it lacks a stream that no recorder may store.
+    pub fn withheld(&self) -> Option<&'static str> {
+        let mut all = self.progress.published.iter();
+        all.find_map(|it| {
+            let encrypted = it.publication.is_encrypted.then_some(ENCRYPTED);
+            encrypted.or(it.publication.is_private.then_some(PRIVATE))
+        })
     }
 
     /// Its export, while that waits or runs.

@@ -80,8 +80,8 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
             "it may be incomplete: only its first {MAX_PUBLICATIONS} publications were checked"
         ));
     }
-    if recording.has_encrypted_stream() && it.failure.is_none() {
-        problems.push(super::recording::ENCRYPTED.into());
+    if let Some(why) = recording.withheld().filter(|_| it.failure.is_none()) {
+        problems.push(why.into());
     }
     if recording.was_unobserved() {
         problems.push("it may be incomplete: no recorder followed the room for all the time without a controller".into());

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, jwk::AlgorithmParameters, jwk::Jwk};
 use longspan_proto::{
     control::{Keyring, UserKey, user_key::Material},
+    hash::{FNV_OFFSET, fnv1a},
     ids::Tenant,
 };
 
@@ -31,6 +32,8 @@ pub(super) struct Key {
     pub tenant: Option<Tenant>,
     /// Its secret, if it may call LiveKit's server API.
     pub server_api: Option<EncodingKey>,
+    /// Of its ID and its material.
+    pub fingerprint: u64,
     algorithm: Algorithm,
     pub key: DecodingKey,
 }
@@ -43,6 +46,11 @@ pub(super) struct StoredKeys {
     by_id: HashMap<String, Vec<usize>>,
     superseded: HashSet<String>,
     pub has_key_sets: bool,
+    pub era: u32,
+}
+
+fn fingerprint(id: &str, material: &str) -> u64 {
+    fnv1a(FNV_OFFSET, id.bytes().chain([0]).chain(material.bytes()))
 }
 
 /// The keys of a configuration.
@@ -63,6 +71,7 @@ pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
             id: id.clone(),
             tenant: None,
             server_api: None,
+            fingerprint: fingerprint(id, secret),
             algorithm: Algorithm::HS256,
             key: DecodingKey::from_secret(secret.as_bytes()),
         }),
@@ -73,6 +82,7 @@ pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
 impl Key {
     /// None if this release does not understand it.
     fn parse(sent: &UserKey) -> Option<Key> {
+        let (Material::Secret(material) | Material::Jwk(material)) = sent.material.as_ref()?;
         let (algorithm, key) = match sent.material.as_ref()? {
             Material::Secret(secret) => (
                 Algorithm::HS256,
@@ -102,6 +112,7 @@ impl Key {
                 }
                 _ => None,
             },
+            fingerprint: fingerprint(&sent.id, material),
             algorithm,
             key,
         })
@@ -120,12 +131,14 @@ impl StoredKeys {
             by_id,
             superseded: keyring.superseded.iter().cloned().collect(),
             has_key_sets: keyring.has_key_sets,
+            era: keyring.era,
         }
     }
 
-    pub fn has_any(&self, configured: &[Key]) -> bool {
-        let is_usable = |key: &Key| key.id != PLACEHOLDER && !self.superseded.contains(&key.id);
-        !self.keys.is_empty() || configured.iter().any(is_usable)
+    /// These keys, and the configured ones that they leave in effect.
+    pub fn usable<'a>(&'a self, configured: &'a [Key]) -> impl Iterator<Item = &'a Key> {
+        let is_usable = |key: &&Key| key.id != PLACEHOLDER && !self.superseded.contains(&key.id);
+        self.keys.iter().chain(configured.iter().filter(is_usable))
     }
 
     /// The keys to try for a token that names this key ID and tenant. Tenants may use the same ID, so those of the

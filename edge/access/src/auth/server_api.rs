@@ -78,8 +78,7 @@ impl Auth {
         }
         check_times(&claims, now)?;
         let video = &claims.video;
-        let is_admin =
-            video.is_admin(video.role().unwrap_or_default()) && video.room == Some(title_of(room));
+        let is_admin = video.is_admin(video.role()?) && video.room == Some(title_of(room));
         if !server_api {
             return Err(forbidden("its key may not call the server API"));
         } else if ends && video.room_create != true {

@@ -50,7 +50,7 @@ fn a_livekit_token_gives_access_to_its_room() {
     assert_eq!(access.room.to_string(), "school-3/math");
     assert_eq!(access.identity, "teacher-7");
     assert_eq!(access.expires, Some(NOW + 60));
-    assert_eq!(access.grants, Grants::All);
+    assert_eq!(access.grants.check(Class::Log, "chat", None), Ok(()));
     assert!(!access.hidden);
     let hidden = admit(with("video.hidden", json!(true)), Verb::Join);
     assert!(hidden.unwrap().hidden);
@@ -257,12 +257,46 @@ fn claims_override_a_role_and_add_to_its_messages() {
 }
 
 #[test]
-fn an_unknown_role_is_refused_unless_the_token_needs_none() {
-    let own = admit(with("video.role", json!("host")), Verb::Join).unwrap();
-    assert!(own.role.is_none() && own.can_publish);
-    let mut claims = with("video.role", json!("Student"));
-    claims["video"]["roomJoin"].take();
-    let denied = admit(claims, Verb::Join).unwrap_err();
+fn an_unknown_role_is_refused() {
+    let denied = admit(with("video.role", json!("Student")), Verb::Join).unwrap_err();
     let why = r#"video.role: unknown role "Student"; expected teacher, assistant or student"#;
     assert_eq!(denied, invalid(why));
+    for role in [json!(""), json!(2), json!(["student"])] {
+        let mut claims = with("video.role", role);
+        claims["video"]["roomAdmin"] = true.into();
+        assert_eq!(
+            admit(claims, Verb::Join).unwrap_err().slug(),
+            "token_invalid"
+        );
+    }
+}
+
+#[test]
+fn without_a_role_a_token_keeps_its_topics_and_is_a_student_in_the_classroom() {
+    let may_set = |claims, topic, key| {
+        let grants = admit(claims, Verb::Join).unwrap().grants;
+        grants.check(Class::State, topic, Some(key)).is_ok()
+    };
+    for (topic, key) in [
+        ("quiz", "quiz/1"),
+        ("board", "boards"),
+        ("hand", "hand/teacher-7"),
+    ] {
+        assert!(may_set(claims(), topic, key), "{key}");
+    }
+    for (topic, key) in [
+        ("room", "room/chat"),
+        ("quiz", "room/chat"),
+        ("board", "board/stroke/1/a"),
+        ("stage", "stage/teacher-7"),
+        ("hand", "hand/ben"),
+        ("caption", "caption/en"),
+    ] {
+        assert!(!may_set(claims(), topic, key), "{key}");
+        let granted = with("messages", json!({"publish": [{"topic": "*"}]}));
+        let trusted = ["video.roomAdmin", "video.agent"].map(|grant| with(grant, true.into()));
+        for claims in trusted.into_iter().chain([granted]) {
+            assert!(may_set(claims, topic, key), "{key}");
+        }
+    }
 }

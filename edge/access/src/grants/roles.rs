@@ -34,6 +34,14 @@ const TEACHER: &[Row] = &[
     ("lk.transcription", &[Log, Ephemeral], None),
 ];
 
+/// Whether the classroom gives this key a meaning. Its readers ignore the topic.
+pub(super) fn is_classroom_key(key: &str) -> bool {
+    let mut prefixes = TEACHER
+        .iter()
+        .filter_map(|(.., key)| key.as_ref()?.strip_suffix('*'));
+    prefixes.any(|prefix| key.starts_with(prefix))
+}
+
 pub(super) fn grants(role: Role, identity: &str) -> Result<Vec<Grant>, String> {
     let grant = |(topic, classes, key): &Row| {
         let key = key.map(|key| Pattern::read(key, identity)).transpose()?;

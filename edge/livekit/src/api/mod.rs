@@ -142,7 +142,7 @@ impl Service {
                 }
                 "RemoveParticipant" => {
                     let RoomParticipantIdentity { room, identity, .. } = call.request()?;
-                    self.enter(call, &room, &identity)
+                    self.enter_to_moderate(call, &room, &identity)
                         .await?
                         .remove(&identity)
                         .await?;
@@ -152,7 +152,7 @@ impl Service {
                     let request: livekit_protocol::UpdateParticipantRequest = call.request()?;
                     call.response(
                         &self
-                            .enter(call, &request.room, &request.identity)
+                            .enter_to_moderate(call, &request.room, &request.identity)
                             .await?
                             .update(request)
                             .await?,
@@ -162,7 +162,7 @@ impl Service {
                     let request: livekit_protocol::MuteRoomTrackRequest = call.request()?;
                     call.response(
                         &self
-                            .enter(call, &request.room, &request.identity)
+                            .enter_to_moderate(call, &request.room, &request.identity)
                             .await?
                             .mute(request)
                             .await?,
@@ -170,7 +170,7 @@ impl Service {
                 }
                 "UpdateSubscriptions" => {
                     let request: livekit_protocol::UpdateSubscriptionsRequest = call.request()?;
-                    self.enter(call, &request.room, &request.identity)
+                    self.enter_to_moderate(call, &request.room, &request.identity)
                         .await?
                         .subscribe(request)
                         .await?;

@@ -9,12 +9,14 @@ use livekit_protocol::{
     UpdateParticipantRequest, UpdateSubscriptionsRequest, UserPacket,
     data_packet::{Kind, Value},
 };
-use longspan_access::auth::MAX_IDENTITY;
+use longspan_access::auth::{MAX_IDENTITY, rank_in};
 use longspan_proto::{
     control::{HttpRequest, Permissions, RoomServiceRequest},
     ids::{NodeId, RoomName},
 };
-use longspan_rooms::{Room, controller, moderation::Moderation, survey::Question};
+use longspan_rooms::{
+    Room, controller, moderation::Moderation, standing::Target, survey::Question,
+};
 use longspan_webrtc::MAX_DATA;
 use serde_json::{Value as Json, json};
 
@@ -59,6 +61,24 @@ fn absent(identity: &str) -> TwirpError {
 }
 
 impl Service {
+    /// For a call that changes a participant.
+    pub(super) async fn enter_to_moderate(
+        &self,
+        call: Call<'_>,
+        room: &str,
+        identity: &str,
+    ) -> Result<Visit<'_>, TwirpError> {
+        let visit = self.enter(call, room, identity).await?;
+        let denied = |why| TwirpError::new("permission_denied", why);
+        let rank = rank_in(call.token.unwrap_or_default()).map_err(denied)?;
+        if let Some((room, _)) = &visit.room {
+            let target = Target::Identity(identity.to_owned());
+            let checked = self.streams.rooms.check_rank(room, rank, target, true);
+            checked.await.map_err(denied)?;
+        }
+        Ok(visit)
+    }
+
     pub(super) async fn enter(
         &self,
         call: Call<'_>,

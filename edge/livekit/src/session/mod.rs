@@ -230,17 +230,11 @@ impl Session {
             self.permit.ended(),
             drained(self.service.clone(), self.room.members()),
         );
-        let (token, began) = (
-            self.ticket.token.clone(),
-            self.ticket.began.unwrap_or_default(),
-        );
-        let revoked = streams.rooms.key_revoked(&token, &meeting.room.room, began);
-        tokio::pin!(ended, drained, revoked);
+        tokio::pin!(ended, drained);
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.begin().await?;
         speakers.mark_changed();
-        let outlasts_token = self.room.with_control(|control| control.livekit_refresh);
         loop {
             let (requests, due) = (self.socket.as_mut().map(|it| &mut it.receiver), self.due);
             let request = async {
@@ -265,7 +259,6 @@ impl Session {
                 _ = ticks.tick() => self.tick()?,
                 () = self.seat.overrun.cancelled() => return Err(too_slow()),
                 denied = &mut ended => return Err(denied.into()),
-                denied = &mut revoked, if outlasts_token => return Err(denied.into()),
                 () = &mut drained => return Err(End::Leave(DisconnectReason::Migration, Next::Reconnect, "going_away")),
                 () = streams.stop.cancelled() => return Err(End::Leave(DisconnectReason::ServerShutdown, Next::Reconnect, "going_away")),
             };

@@ -49,7 +49,11 @@ impl Session {
         self.tell_unpublished(unsupported);
         self.tell_participants()?;
         self.tell_room();
-        self.attachments.publish(self.publications.streams());
+        let own = self.audience.is_some().then(|| self.record());
+        let others = self.announced.participants();
+        let audience_of = |stream: &str| Some(own.as_ref()?.audience_of(stream, others));
+        self.attachments
+            .publish(self.publications.streams(), audience_of);
         self.attachments.watch(self.subscriptions.streams());
         for (stream, is_encrypted) in self.subscriptions.awaited_voices() {
             self.attachments.prefetch_audio(stream, is_encrypted);

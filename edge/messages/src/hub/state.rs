@@ -22,7 +22,7 @@ use crate::{
     member_writer::MemberWriter,
     outbox::{self, CompletedRequest, MemberKey, Outbox},
     presence::Reporter,
-    rate::Rate,
+    rate::RoomRate,
     view::View,
     wire::Event,
 };
@@ -35,7 +35,7 @@ pub(super) struct State {
     pub outbox: Outbox,
     pub presence: Reporter,
     /// Of the messages that all members of the room at this edge publish.
-    pub rate: Rate,
+    pub rate: RoomRate,
     /// By age, which is also the order of their connections in memory.
     members: BTreeMap<MemberKey, LocalMember>,
     /// The writers of all members; none after one joined or left. Listing them for each message took
@@ -79,7 +79,7 @@ impl State {
             view: View::new(limits.view),
             outbox: Outbox::new(limits.outbox),
             presence: Reporter::new(SessionId(rand::random())),
-            rate: Rate::new(limits.room_rate, limits.room_burst),
+            rate: RoomRate::new(limits),
             members: BTreeMap::new(),
             writers: None,
             sessions: HashMap::new(),

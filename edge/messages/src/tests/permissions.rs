@@ -5,7 +5,7 @@ use longspan_proto::user_token::Role;
 use super::*;
 
 fn grants_of(role: Role) -> Grants {
-    Grants::of_token(Some(role), None, "anna").unwrap()
+    Grants::of_token(Some(role), None, false, "anna").unwrap()
 }
 
 fn student() -> Fixture {
@@ -89,6 +89,29 @@ fn moderators_and_users_without_tokens_ignore_the_lock() {
         identity: String::new(),
         ..anna(Grants::All)
     }));
+}
+
+#[test]
+fn an_assistant_does_not_change_a_teachers_place_on_the_stage() {
+    let mut test = student();
+    test.set("li", "longspan.name/li", json!({"role": "teacher"}));
+    test.set("ben", "longspan.name/ben", json!({"name": "teacher"}));
+    let may_set = |role, key: &str| {
+        let message = json!({"t": "pub", "n": 1, "class": "state", "topic": "stage", "key": key, "body": null});
+        let Ok(wire::Incoming::Publish(message)) =
+            wire::decode(wire::Encoding::Json, message.to_string().as_bytes())
+        else {
+            panic!("{message}");
+        };
+        let access = Access {
+            role: Some(role),
+            ..anna(grants_of(role))
+        };
+        let checked = Permissions::of(&access).check("anna", &message, &test.view, || false);
+        checked.is_ok()
+    };
+    assert!(!may_set(Role::Assistant, "stage/li"));
+    assert!(may_set(Role::Assistant, "stage/ben") && may_set(Role::Teacher, "stage/li"));
 }
 
 #[test]

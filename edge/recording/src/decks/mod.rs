@@ -29,7 +29,7 @@ use longspan_proto::{
 };
 use longspan_relay::{
     node::IncomingCall,
-    pools::{Pool, Pools},
+    pools::{Pool, Pools, User},
 };
 use longspan_rooms::controller;
 use longspan_streams::Streams;
@@ -275,7 +275,7 @@ impl Decks {
         Box::pin(async move {
             let _slot = self
                 .uploads
-                .take(&room.tenant)
+                .take(&room.tenant, User::new(room, actor))
                 .ok_or(DeckError::Busy(MAX_UPLOADS))?;
             let title = title.trim().replace(char::is_control, " ");
             if title.chars().count() > MAX_TITLE {
@@ -409,8 +409,8 @@ mod tests {
     #[test]
     fn a_tenant_with_many_uploads_leaves_slots_to_another() {
         let slots = upload_slots(&Pools::default());
-        let _first = slots.take("modest").unwrap();
-        let greedy = Vec::from_iter(std::iter::from_fn(|| slots.take("greedy")));
-        assert!(greedy.len() >= MAX_UPLOADS / 2 && slots.take("modest").is_some());
+        let _first = slots.take("modest", None).unwrap();
+        let greedy = Vec::from_iter(std::iter::from_fn(|| slots.take("greedy", None)));
+        assert!(greedy.len() >= MAX_UPLOADS / 2 && slots.take("modest", None).is_some());
     }
 }

@@ -25,6 +25,9 @@ use crate::{
 const MAX_HASHES: usize = 50_000;
 /// The longest page: identities, names and streams have at most some hundred bytes.
 const MAX_PAGE: usize = 1_001;
+/// Over HTTP/2 they need few connections, and would use up the requests that may wait for a stream.
+// limit: HLS requests at once of one user | room | `too_many_connections`
+const MAX_HLS_REQUESTS: usize = 3_000;
 
 /// Is told of joins and leaves, in their order per room. It runs under the room's lock, so it must only queue them.
 pub type Observer = Box<dyn Fn(&Arc<Room>, Change) + Send + Sync>;
@@ -159,6 +162,10 @@ impl Rooms {
         }
         if access.identity.is_empty() {
             return Ok(None);
+        }
+        let limit = MAX_HLS_REQUESTS;
+        if session.protocol == "hls" && room.roster.lock().sessions(&access.identity) >= limit {
+            return Err(Denied::TooManyConnections { limit });
         }
         Ok(Some(self.enter(
             room,

@@ -79,11 +79,13 @@ impl Streams {
         }
         let published = self.check_published(&selection).await;
         published.inspect_err(|error| permit.set_end(error.slug()))?;
-        let (feed, ring) = loop {
-            let feed = self.feed(&selection, self.limits.linger, || MuxedFeed::new(self))?;
+        let (linger, create) = (self.limits.linger, || MuxedFeed::new(self));
+        let mut feed = self.feed_for(permit, &selection, linger, create).await?;
+        let ring = loop {
             // A feed that has just closed is no longer in the registry.
-            if let Some(ring) = feed.ring(format) {
-                break (feed, ring);
+            match feed.ring(format) {
+                Some(ring) => break ring,
+                None => feed = self.feed(feed.selection(), permit.user(), linger, create)?,
             }
         };
         let mut viewer = Viewer {

@@ -11,7 +11,10 @@ use longspan_proto::{
     ids::{Generation, Stream, Track, TrackId},
     wire::{Flags, Frame, Priority},
 };
-use longspan_relay::node::{Claim, ClaimError, Handle, Publisher};
+use longspan_relay::{
+    node::{Claim, ClaimError, Handle, Publisher},
+    pools::User,
+};
 use longspan_rooms::Room;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -74,7 +77,8 @@ impl PublishedGeneration {
             return Err(Refused::Reserved(stream.to_string()));
         }
         let room = &in_room.name().clone();
-        let slot = publications.reserve(&room.tenant)?;
+        let user = User::new(room, identity);
+        let slot = publications.reserve(&room.tenant, user)?;
         let claim = async {
             match answer {
                 Some(answer) => answer,
@@ -137,7 +141,7 @@ impl PublishedGeneration {
             opus_track: Some(publish(AudioCodec::Opus.track())),
             conversion: None,
             node: node.clone(),
-            applicant: Applicant::new(&publications.conversions, &room.tenant),
+            applicant: Applicant::new(&publications.conversions, &room.tenant, user),
         })
     }
 
@@ -168,6 +172,9 @@ impl PublishedGeneration {
             let audio = catalog.audio();
             catalog.opus = audio.and_then(|audio| longspan_transcode::opus_track(&audio.config));
         }
+        if catalog.audience.is_some() {
+            self.extent.lock().set_private();
+        }
         match catalog.is_encrypted {
             true => self.extent.lock().set_encrypted(),
             false => self.convert_audio(&catalog),
@@ -189,6 +196,17 @@ impl PublishedGeneration {
         self.transcoded.list(&mut next);
         self.change_catalog(wall, |catalog, _| {
             std::mem::replace(catalog, next) != *catalog
+        })
+    }
+
+    /// Publishes the catalog again with another audience.
+    pub(super) fn set_audience(
+        &mut self,
+        audience: Vec<String>,
+        wall: u64,
+    ) -> Result<(), CatalogError> {
+        self.change_catalog(wall, |catalog, _| {
+            catalog.audience.replace(audience) != catalog.audience
         })
     }
 

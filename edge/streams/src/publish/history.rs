@@ -111,6 +111,10 @@ impl Extent {
         self.publication.is_encrypted = true;
     }
 
+    pub(super) fn set_private(&mut self) {
+        self.publication.is_private = true;
+    }
+
     /// A video frame could not be published.
     pub(super) fn skip(&mut self, now_ms: u64) {
         let skipped = &mut self.publication.skipped_ms;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use longspan_proto::ids::{Generation, RoomName, Stream};
-use longspan_relay::pools::{self, Pool, Pools};
+use longspan_relay::pools::{self, Pool, Pools, User};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -104,8 +104,12 @@ impl Publications {
         }
     }
 
-    pub(super) fn reserve(self: &Arc<Publications>, tenant: &str) -> Result<Slot, Refused> {
-        let (limit, permit) = (self.permits.limit(), self.permits.take(tenant));
+    pub(super) fn reserve(
+        self: &Arc<Publications>,
+        tenant: &str,
+        user: Option<User>,
+    ) -> Result<Slot, Refused> {
+        let (limit, permit) = (self.permits.limit(), self.permits.take(tenant, user));
         Ok(Slot {
             publications: self.clone(),
             permit: permit.ok_or(Refused::TooMany { limit })?,
@@ -252,7 +256,7 @@ mod tests {
             tenant: Tenant::default_tenant(),
             room: Room::new("math").unwrap(),
         };
-        let slot = publications.reserve("north").unwrap();
+        let slot = publications.reserve("north", None).unwrap();
         slot.register(
             room,
             Stream::new("teacher").unwrap(),
@@ -314,10 +318,10 @@ mod tests {
     #[test]
     fn slots_are_limited_and_reusable() {
         let publications = limited_to(1);
-        let first = publications.reserve("north").unwrap();
-        let refused = publications.reserve("north").unwrap_err();
+        let first = publications.reserve("north", None).unwrap();
+        let refused = publications.reserve("north", None).unwrap_err();
         assert_eq!(refused, Refused::TooMany { limit: 1 });
         drop(first);
-        assert!(publications.reserve("north").is_ok());
+        assert!(publications.reserve("north", None).is_ok());
     }
 }

@@ -3,13 +3,16 @@
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use longspan_access::{auth::Verb, stream_key};
+use longspan_access::{
+    auth::{Denied, Verb},
+    stream_key,
+};
 use longspan_clock::unix_micros;
 use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
-use longspan_proto::ids::Generation;
+use longspan_proto::{ids::Generation, own_stream::stream_of};
 use longspan_rooms::{OnAir, Permit, RightsWatch, clock::sleep_until_some, metrics::Session};
 use tokio::{
-    sync::Notify,
+    sync::{Notify, watch},
     time::{Instant, Sleep, sleep},
 };
 
@@ -48,6 +51,8 @@ pub struct Publisher {
     claim: Claim,
     ingest: Ingest,
     rights: RightsWatch,
+    /// The only identities that may watch it; none: everybody may.
+    audience: Option<watch::Receiver<Vec<String>>>,
     source: VideoSource,
     /// By [`Kind`].
     muted: [bool; 2],
@@ -80,6 +85,7 @@ impl Streams {
     ) -> BoxFuture<'_, Result<Publisher, Refused>> {
         Box::pin(async move {
             let (stream, protocol) = (permit.stream(Verb::Publish)?, permit.protocol);
+            let rights = rights(&permit, options.source)?;
             self.rooms.admission.admit(protocol)?;
             self.admit_unless_saturated(&permit)?;
             let room = self.rooms.get(&permit.access.room)?;
@@ -119,7 +125,8 @@ impl Streams {
                 on_air: OnAir::new(self.rooms.clone(), room.clone(), stream.clone(), &permit),
                 claim,
                 ingest,
-                rights: permit.rights(),
+                rights,
+                audience: permit.meet.audience.clone(),
                 source: options.source,
                 muted: [false; 2],
                 // Clients would fail to decrypt the silence that replaces a voice.
@@ -140,6 +147,33 @@ impl Streams {
             })
         })
     }
+}
+
+/// What a publisher may send from its source. RTMP cannot name one, so the name of a screen share counts too.
+pub(super) fn rights(permit: &Permit, source: VideoSource) -> Result<RightsWatch, Denied> {
+    let (stream, access) = (permit.stream(Verb::Publish)?.as_str(), &permit.access);
+    let is_named_screen =
+        stream.rsplit('-').next() == Some("screen") && stream != stream_of(&access.identity);
+    let (allowed, name) = match source == VideoSource::Screen || is_named_screen {
+        true => (access.sources.screen, "a screen share"),
+        false => (access.sources.devices, "a camera or microphone"),
+    };
+    let mut rights = permit.rights_for(allowed);
+    let current = rights.get();
+    match allowed.audio || allowed.video || current.audio || current.video {
+        true => Ok(rights),
+        false => Err(Denied::Forbidden(format!(
+            "video.canPublishSources does not allow {name}"
+        ))),
+    }
+}
+
+async fn audience_changed(
+    audience: Option<&mut watch::Receiver<Vec<String>>>,
+) -> Option<Vec<String>> {
+    let audience = audience?;
+    audience.changed().await.ok()?;
+    Some(audience.borrow_and_update().clone())
 }
 
 async fn withdrawn(streams: Arc<Streams>, permit: Permit) -> End {
@@ -246,7 +280,8 @@ impl Publisher {
         let current = &mut self.claim.current;
         for ingested in ingested {
             match ingested {
-                Ingested::Catalog(catalog) => {
+                Ingested::Catalog(mut catalog) => {
+                    catalog.audience = self.audience.as_ref().map(|it| it.borrow().clone());
                     self.on_air.set_catalog(&catalog);
                     current.set_catalog(catalog, wall)?
                 }
@@ -299,6 +334,11 @@ impl Publisher {
                     self.idle.as_mut().reset(deadline);
                 }
                 () = sleep_until_some(repeat_at) => self.repeat_video(),
+                Some(audience) = audience_changed(self.audience.as_mut()) => {
+                    if let Err(error) = self.claim.current.set_audience(audience, unix_micros()) {
+                        return End::Media(error.into());
+                    }
+                }
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use longspan_proto::{ids::Tenant, share::Tally};
-use longspan_relay::pools::{Pool, Slot};
+use longspan_relay::pools::{Pool, Slot, User};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -12,16 +12,18 @@ use tokio::sync::watch;
 pub(super) struct Applicant {
     slots: Pool,
     tenant: Tenant,
+    publisher: Option<User>,
     changes: watch::Receiver<Tally>,
     /// Locked while a slot is taken, so that it is never counted before it is here.
     held: Arc<Mutex<Weak<Slot>>>,
 }
 
 impl Applicant {
-    pub(super) fn new(slots: &Pool, tenant: &Tenant) -> Applicant {
+    pub(super) fn new(slots: &Pool, tenant: &Tenant, publisher: Option<User>) -> Applicant {
         Applicant {
             slots: slots.clone(),
             tenant: tenant.clone(),
+            publisher,
             changes: slots.changes(),
             held: Arc::default(),
         }
@@ -30,7 +32,8 @@ impl Applicant {
     /// The limit, if it has no slot and would get none.
     pub(super) fn refusal(&self) -> Option<usize> {
         let held = self.held.lock();
-        let is_refused = held.strong_count() == 0 && !self.slots.admits(&self.tenant);
+        let is_refused =
+            held.strong_count() == 0 && !self.slots.admits(&self.tenant, self.publisher);
         is_refused.then(|| self.slots.limit())
     }
 
@@ -58,7 +61,7 @@ impl Applicant {
 
     fn try_acquire(&self) -> Option<Arc<Slot>> {
         let mut held = self.held.lock();
-        let slot = Arc::new(self.slots.take(&self.tenant)?);
+        let slot = Arc::new(self.slots.take(&self.tenant, self.publisher)?);
         *held = Arc::downgrade(&slot);
         Some(slot)
     }
@@ -75,7 +78,7 @@ mod tests {
     #[tokio::test]
     async fn a_tenant_beyond_its_share_waits_while_another_gets_a_slot() {
         let slots = Pools::default().add("transcoded streams", 20);
-        let applicant = |tenant: &str| Applicant::new(&slots, &tenant.parse().unwrap());
+        let applicant = |tenant: &str| Applicant::new(&slots, &tenant.parse().unwrap(), None);
         let _first = applicant("modest").acquire().await;
         let acquire = || applicant("greedy").acquire().now_or_never();
         let mut held: Vec<_> = std::iter::from_fn(acquire).collect();

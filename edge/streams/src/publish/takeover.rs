@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::{
     error::{End, Refused},
-    publisher::{Options, Publisher},
+    publisher::{Options, Publisher, rights},
 };
 use crate::{key_frame, streams::Streams};
 
@@ -47,6 +47,7 @@ impl Streams {
                 let publisher = self.publish(permit, options).await?;
                 return Ok(Admitted::Claimed(Box::new(publisher)));
             }
+            rights(&permit, options.source)?;
             self.rooms.admission.admit(permit.protocol)?;
             self.admit_unless_saturated(&permit)?;
             if options.reconnects {
@@ -63,7 +64,10 @@ impl Streams {
                     .admit(&encoder, &self.node, &room, stream, identity))
                 .await?;
             }
-            drop(self.publications.reserve(&permit.access.room.tenant)?);
+            drop(
+                self.publications
+                    .reserve(&permit.access.room.tenant, permit.user())?,
+            );
             Ok(Admitted::Takeover(Box::new(Takeover {
                 streams: self.clone(),
                 permit,

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an entry is valid. A catalog rarely changes within a generation.
 const MAX_AGE: Duration = Duration::from_secs(10);
 
-/// The same for one that rejects viewers: a transcoder may be free at any time.
+/// The same for one that rejects viewers: a transcoder may be free at any time, and an audience may grow.
 const MAX_AGE_AT_LIMIT: Duration = Duration::from_secs(1);
 
 /// The most entries. When full, all are removed.
@@ -45,6 +45,7 @@ impl Entry {
                 .video()
                 .is_none_or(|video| Player::WebRtc { h264, vp8 }.decodes(video));
             catalog.transcoding_limit.is_some()
+                || catalog.audience.is_some()
                 || (catalog.transcoding_error.is_some() && !is_playable)
         };
         match self.catalog.as_ref().is_some_and(rejects) {

@@ -67,6 +67,9 @@ pub enum WatchError {
         "the stream is end-to-end encrypted, so only LiveKit's clients with its key can play it"
     )]
     Encrypted,
+    /// The viewer is not in the stream's audience.
+    #[error("the stream's publisher does not allow this user to watch it")]
+    Private,
     /// The limit on rooms is reached.
     #[error(transparent)]
     TooManyRooms(#[from] TooMany),
@@ -100,6 +103,7 @@ impl WatchError {
             WatchError::TooManyStreams { .. } => "too_many_streams",
             WatchError::TooManyTranscodes { .. } => "too_many_transcodes",
             WatchError::Encrypted => "encrypted_stream",
+            WatchError::Private => "private_stream",
             WatchError::TooManyRooms(_) => "too_many_rooms",
             WatchError::GoingAway(_) => "going_away",
             WatchError::Denied(denied) => denied.slug(),

@@ -20,5 +20,5 @@ pub(crate) use self::{
 pub use self::{
     error::WatchError,
     reader::{Event, Reader, Status},
-    selection::{Layers, Selection, StartAt},
+    selection::{Layers, Selection, StartAt, Viewers},
 };

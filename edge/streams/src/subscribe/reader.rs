@@ -195,10 +195,11 @@ impl Reader {
         &self.selection
     }
 
-    /// The generation at which it has ended because that is end-to-end encrypted.
-    pub fn encrypted(&self) -> Option<Generation> {
+    /// The generation at which it has ended because that is end-to-end encrypted or private.
+    pub fn withheld(&self) -> Option<Generation> {
+        let refusal = &self.status.lock().refusal;
         self.newest
-            .filter(|_| self.status.lock().refusal == Some(WatchError::Encrypted))
+            .filter(|_| matches!(refusal, Some(WatchError::Encrypted | WatchError::Private)))
     }
 
     /// Updated while it is read.
@@ -374,8 +375,8 @@ impl Reader {
             SourceEvent::Lost => self.room_changed(),
             SourceEvent::Finished => self.next = None,
             // `advance` takes it from the source.
-            SourceEvent::Catalog(catalog) if !catalog.is_encrypted || self.selection.decrypts => {}
-            // The tracks that it would begin with are never transcoded.
+            SourceEvent::Catalog(catalog) if self.selection.check_access(&catalog).is_ok() => {}
+            // It is refused at once, because the tracks that it would begin with may never come.
             SourceEvent::Catalog(_) => self.advance(),
             // Asked for only of the current generation.
             SourceEvent::Layer(..) => {}

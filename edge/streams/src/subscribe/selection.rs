@@ -26,6 +26,19 @@ pub struct Selection {
     pub decrypts: bool,
     /// Opus is wanted only while it is [among the loudest](longspan_media::voices) of its room.
     pub only_loudest: bool,
+    /// Who gets what it receives. A private stream has feeds of its own, so shared ones never have it.
+    pub viewers: Viewers,
+}
+
+/// Who gets what a reader receives.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Viewers {
+    /// Any user of the room, as with a recording, a restream or a CDN.
+    Anybody,
+    /// One identity, for as long as it is in the stream's audience.
+    Only(String),
+    /// LiveKit's clients, whose sessions check the audience of each track.
+    Checked,
 }
 
 impl Selection {
@@ -41,6 +54,7 @@ impl Selection {
             waits: false,
             decrypts: false,
             only_loudest: false,
+            viewers: Viewers::Anybody,
         }
     }
 
@@ -49,13 +63,25 @@ impl Selection {
         catalog.audio().is_some() && self.audio.is_some_and(|it| it != catalog.source_audio())
     }
 
-    /// Fails if that is needed, and the publisher's edge is at its limit; or if the stream cannot be decrypted.
+    /// Fails if that is needed, and the publisher's edge is at its limit; or if its viewers cannot or may not watch the stream.
     pub fn check(&self, catalog: &Catalog) -> Result<(), WatchError> {
+        self.check_access(catalog)?;
         match catalog.transcoding_limit {
-            _ if catalog.is_encrypted && !self.decrypts => Err(WatchError::Encrypted),
             Some(limit) if self.needs_transcoding(catalog) => {
                 Err(WatchError::TooManyTranscodes { limit })
             }
+            _ => Ok(()),
+        }
+    }
+
+    /// The part of [`check`](Selection::check) that needs no media.
+    pub fn check_access(&self, catalog: &Catalog) -> Result<(), WatchError> {
+        match (&catalog.audience, &self.viewers) {
+            (Some(_), Viewers::Anybody) => Err(WatchError::Private),
+            (Some(audience), Viewers::Only(viewer)) if !audience.contains(viewer) => {
+                Err(WatchError::Private)
+            }
+            _ if catalog.is_encrypted && !self.decrypts => Err(WatchError::Encrypted),
             _ => Ok(()),
         }
     }

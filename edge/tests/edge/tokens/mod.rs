@@ -16,25 +16,39 @@ use self::{
 use super::client::{get, get_once_there, publish};
 
 /// The status with the error's slug, and a part of its message. `None`: the request passes.
-fn refusal(kind: Kind, state: State) -> Option<(&'static str, &'static str)> {
-    Some(match (state, kind) {
+fn refusal(route: &Route, state: State) -> Option<(&'static str, &'static str)> {
+    Some(match (state, route.kind) {
         (_, Kind::NoToken) => return None,
         (State::Missing, Kind::ServerApi) => ("401 unauthenticated", "is required"),
         (_, Kind::ServerApi) | (State::OtherRoom, Kind::Livekit) => return None,
         (State::Missing, _) => ("401 token_missing", "is required"),
         (State::ApiToken, _) => ("401 token_invalid", "cannot be parsed"),
         (State::Forged, _) => ("401 token_invalid", "signature"),
+        (State::RevokedKey, _) => ("401 token_invalid", "is unknown"),
         (State::LongExpired, _) => ("401 token_invalid", "expired"),
         (_, Kind::Worker) => ("403 forbidden", "video.agent"),
         (State::Expired, _) => ("401 token_invalid", "expired"),
+        (State::UnknownRole, _) => ("401 token_invalid", "unknown role"),
         (State::Removed, _) => ("403 removed", "removed"),
         (State::Banned | State::BannedAtOtherTenant, _) => ("403 banned", "banned"),
         (State::OtherRoom, _) => ("403 forbidden", "for the room"),
         (State::OtherTenant, _) => ("403 forbidden", "for the tenant"),
         (State::Muted, Kind::Publisher) => ("403 muted", "moderator"),
         (State::Student, Kind::Publisher) => ("403 forbidden", "canPublish"),
-        (State::Student, Kind::Admin) => ("403 forbidden", "roomAdmin"),
-        (State::Valid | State::Muted | State::Student, _) => return None,
+        (State::PublishingStudent, Kind::Publisher) => ("403 forbidden", "only the streams"),
+        // Steering does not know what will be published.
+        (State::OnlyScreen, Kind::Publisher) if route.success != "307" => {
+            ("403 forbidden", "canPublishSources")
+        }
+        (State::Student | State::PublishingStudent, Kind::Admin) => ("403 forbidden", "roomAdmin"),
+        (
+            State::Valid
+            | State::Muted
+            | State::Student
+            | State::PublishingStudent
+            | State::OnlyScreen,
+            _,
+        ) => return None,
     })
 }
 
@@ -64,7 +78,7 @@ async fn every_route_checks_every_state_of_a_token() {
         for &state in states {
             for &form in Form::accepted_by(&route, state) {
                 let response = school.request(&route, &state.token(), form).await;
-                if !is_expected(&route, &response, refusal(route.kind, state)) {
+                if !is_expected(&route, &response, refusal(&route, state)) {
                     wrong.push(format!("{route:?}, {state:?}, {form:?}: {response}"));
                 }
             }

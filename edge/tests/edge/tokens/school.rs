@@ -24,6 +24,7 @@ use crate::{
 
 /// The other tenant, and the ID of its key.
 const SOUTH: &str = "south";
+const REVOKED: &str = "revoked";
 
 /// How a token differs from that of a teacher in the default tenant's room `math`. Its name is the token's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +42,13 @@ pub enum State {
     Muted,
     /// Without `canPublish` and `roomAdmin`.
     Student,
+    /// The role `student` with `canPublish`, which allows only its own names.
+    PublishingStudent,
+    /// Its `canPublishSources` allows only a screen share.
+    OnlyScreen,
+    UnknownRole,
+    /// Signed with a key of the edge's file that is revoked.
+    RevokedKey,
     OtherRoom,
     /// Signed with the other tenant's key, but names this tenant.
     OtherTenant,
@@ -60,6 +68,10 @@ impl State {
         State::Banned,
         State::Muted,
         State::Student,
+        State::PublishingStudent,
+        State::OnlyScreen,
+        State::UnknownRole,
+        State::RevokedKey,
         State::OtherRoom,
         State::OtherTenant,
         State::BannedAtOtherTenant,
@@ -78,6 +90,12 @@ impl State {
             State::Expired => claims["exp"] = json!(now - LEEWAY),
             State::LongExpired => claims["exp"] = json!(now - 60),
             State::Student => claims["video"]["canPublish"] = json!(false),
+            State::PublishingStudent => {
+                claims["video"] = json!({"room": "math", "role": "student", "canPublish": true});
+            }
+            State::OnlyScreen => claims["video"]["canPublishSources"] = json!(["screen_share"]),
+            State::UnknownRole => claims["video"]["role"] = json!("Teacher"),
+            State::RevokedKey => claims["iss"] = json!(REVOKED),
             State::OtherRoom => claims["video"]["room"] = json!("art"),
             State::OtherTenant => {
                 claims["iss"] = json!(SOUTH);
@@ -120,7 +138,9 @@ impl School {
     pub async fn start(limits: Limits) -> School {
         let tls = identity();
         let (edge, _) = edge_with(&tls, limits).await;
-        edge.edge.change_auth(&auth_config(false), None).unwrap();
+        let mut auth = auth_config(false);
+        auth.jwt_keys.insert(REVOKED.into(), SECRET.into());
+        edge.edge.change_auth(&auth, None).unwrap();
         edge.controller.send(Message::Keyring(Keyring {
             keys: vec![UserKey {
                 id: SOUTH.into(),
@@ -128,6 +148,7 @@ impl School {
                 material: Some(Material::Secret(SECRET.into())),
                 server_api: false,
             }],
+            superseded: vec![REVOKED.into()],
             ..Keyring::default()
         }));
         let loads = Loads {

@@ -55,7 +55,10 @@ impl Quota {
         if by_user.get(user).copied().unwrap_or(0) >= self.per_user {
             return Err(Refusal::Quota);
         }
-        let counted = self.allocations.take(tenant).ok_or(Refusal::Capacity)?;
+        let counted = self
+            .allocations
+            .take(tenant, None)
+            .ok_or(Refusal::Capacity)?;
         *by_user.entry(user.to_owned()).or_default() += 1;
         gauge!("longspan_turn_allocations").increment(1);
         Ok(Slot {

@@ -9,6 +9,8 @@ use longspan_proto::{
     control::{ClaimReply, HeldStream, Proposal, RegisteredStream, RoomState},
     hash::{FNV_OFFSET, fnv1a},
     ids::{Generation, RoomName, Stream},
+    own_stream::is_owner,
+    share,
     time::Time,
     wire::ticket::Terms,
 };
@@ -269,7 +271,7 @@ impl Claims {
             let holder = room.streams().find(|(_, it)| {
                 it.is_settled && it.stream == own.stream && it.publisher != own.publisher
             });
-            let Some((edge, _)) = holder else {
+            let Some((edge, _)) = holder.filter(|_| !held.is_owner()) else {
                 held.stream.is_settled = true;
                 continue;
             };
@@ -444,6 +446,17 @@ impl Held {
                 let message = format!("the limit of {MAX_STREAMS} streams per room is reached");
                 return refuse(ClaimError::Refused { message });
             }
+            let own = room
+                .streams()
+                .filter(|(_, it)| it.publisher == self.stream.publisher)
+                .count();
+            if !self.claimant.identity.is_empty()
+                && !share::admits_user(MAX_STREAMS, state.streams.len(), own)
+            {
+                let message =
+                    format!("the limit of {own} streams of one user in this room is reached");
+                return refuse(ClaimError::Refused { message });
+            }
             return may_start.then_some(Ok(is_cut_off));
         };
         let is_here = live.origin == *cx.me;
@@ -458,7 +471,7 @@ impl Held {
             .map(|(_, holder)| holder)
             .max_by_key(|holder| holder.is_settled)
         {
-            Some(holder) if holder.publisher != self.stream.publisher => {
+            Some(holder) if holder.publisher != self.stream.publisher && !self.is_owner() => {
                 refuse(self.held_at(&live.origin))
             }
             Some(holder) => (has_waited || (is_here && may_start))
@@ -468,6 +481,10 @@ impl Held {
                 || (is_here && may_start && live.generation <= room.history(stream).ended))
                 .then_some(Ok(is_cut_off)),
         }
+    }
+
+    fn is_owner(&self) -> bool {
+        is_owner(&self.claimant.stream, &self.claimant.identity)
     }
 
     /// Makes its generation the highest that this edge knows.

@@ -99,9 +99,13 @@ impl Tenant<'_> {
     }
 
     async fn watch_another(&self, n: usize) -> Taken {
+        self.watch(n, n).await
+    }
+
+    async fn watch(&self, n: usize, user: usize) -> Taken {
         let url = format!("{}/live/hall/s{n}.flv", self.edge.http);
         let response = http::Request::new("GET", &url)
-            .bearer(Some(&self.token("hall", 100)))
+            .bearer(Some(&self.token("hall", 100 + user)))
             .open()
             .await?;
         if response.status() == 200 {
@@ -111,8 +115,8 @@ impl Tenant<'_> {
         Err(String::from_utf8_lossy(&body).into_owned())
     }
 
-    async fn watch_the_same(&self, _: usize) -> Taken {
-        self.watch_another(0).await
+    async fn watch_the_same(&self, n: usize) -> Taken {
+        self.watch(0, n).await
     }
 
     async fn join(&self, n: usize) -> Taken {
@@ -126,8 +130,8 @@ impl Tenant<'_> {
         self.request(&head, &self.token(&room, 0), "").await
     }
 
-    async fn connect(&self, _: usize) -> Taken {
-        self.request("GET /rooms/hall", &self.token("hall", 0), "")
+    async fn connect(&self, n: usize) -> Taken {
+        self.request("GET /rooms/hall", &self.token("hall", n), "")
             .await
     }
 

@@ -12,6 +12,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use longspan_proto::{
     ids::{Generation, NodeId, RoomName, Stream},
+    share,
     wire::Role,
 };
 use longspan_store::{Error, Revision, Write};
@@ -186,6 +187,16 @@ impl ClaimsMut<'_> {
                         what: "streams per room",
                         limit: self.cx.limits.streams_per_room,
                     });
+                }
+                None if !self.is_decided(claim) && !claim.identity.is_empty() => {
+                    let (limit, all) = (self.cx.limits.streams_per_room, room.streams.values());
+                    let own = all
+                        .filter(|it| it.resource.identity == claim.identity)
+                        .count();
+                    if !share::admits_user(limit, room.streams.len(), own) {
+                        let what = "streams of one user in this room";
+                        return Err(ClaimError::Limit { what, limit: own });
+                    }
                 }
                 None => {}
             },

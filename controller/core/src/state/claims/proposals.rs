@@ -1,6 +1,6 @@
 //! Claims whose generations their edges have chosen (docs/decisions/autonomy.md).
 
-use longspan_proto::{control::Proposal, ids::Generation};
+use longspan_proto::{control::Proposal, ids::Generation, own_stream::is_owner};
 
 use super::Grant;
 use crate::state::{Claim, ClaimError, ClaimsMut, nodes::Node, resource};
@@ -63,8 +63,10 @@ impl ClaimsMut<'_> {
             && claim
                 .proposal
                 .is_some_and(|proposal| proposal.generation <= live.generation.0);
-        let may_replace =
-            live.identity == claim.identity || self.is_decided(claim) || self.is_abandoned(live);
+        let may_replace = live.identity == claim.identity
+            || is_owner(&claim.stream, &claim.identity)
+            || self.is_decided(claim)
+            || self.is_abandoned(live);
         if claim.is_granted_as(live) || (may_replace && !is_later) {
             return Ok(());
         }

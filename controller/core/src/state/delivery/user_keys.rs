@@ -28,6 +28,7 @@ impl Delivery {
     pub fn keyring(&self, store: &Store, node: &Node) -> Option<Keyring> {
         let keys = self.user_keys.as_ref()?;
         let mut keyring = keys.keyring.clone();
+        keyring.era = store.era().into();
         if is_member(store, node) {
             keyring.keys.extend_from_slice(&keys.unbound);
         }

@@ -144,6 +144,29 @@ fn a_tenants_edge_replaces_no_other_identity() {
 }
 
 #[test]
+fn the_owner_of_a_name_takes_it_from_another_identity() {
+    let (mut world, _) = two_edges();
+    let name = ("math", "li-screen");
+    world.claim(HK, name, "bob").unwrap();
+    world.claim(SG, name, "li").unwrap();
+    for other in ["bob", "li-screen"] {
+        let refused = world.claim(HK, name, other);
+        assert!(matches!(refused, Err(ClaimError::Held { .. })), "{other}");
+    }
+}
+
+#[test]
+fn one_user_leaves_most_of_a_rooms_streams_to_the_others() {
+    let (mut world, _) = two_edges();
+    let mut claim = |n: usize, identity| {
+        let (edge, stream) = ([HK, SG][n % 2], format!("s{n}"));
+        world.claim(edge, ("math", &stream), identity).is_ok()
+    };
+    assert_eq!((0..).find(|n| !claim(*n, "bob")), Some(85));
+    assert!(claim(0, "bob") && claim(85, "ann"));
+}
+
+#[test]
 fn a_proposal_that_is_too_low_gets_one_higher_generation() {
     let (mut world, _) = two_edges();
     assert_granted(&mut world, SG, "ann", settled(60));
