@@ -47,6 +47,10 @@ pub struct Tls {
     pub http: Option<SocketAddr>,
     /// The address of the RTMPS listener (TCP).
     pub rtmp: Option<SocketAddr>,
+    /// The HTTP listener serves users although there is one for HTTPS.
+    pub allows_plain_http: bool,
+    /// The RTMP listener serves users although there is one for RTMPS.
+    pub allows_plain_rtmp: bool,
 }
 
 /// How the edge works with a load balancer. [`steering::Config`] has the trusted addresses.

@@ -11,7 +11,7 @@ use longspan_access::{
 use longspan_messages::Messages;
 use longspan_recording::{Recorder, Replays};
 use longspan_relay::node::{self, Node};
-use longspan_rooms::Rooms;
+use longspan_rooms::{Rooms, metrics::rejected};
 use longspan_streams::Streams;
 use longspan_task::essential;
 use longspan_tls::Certificate;
@@ -24,7 +24,7 @@ use crate::{
     bind_error::BindError,
     config::{Config, Limits},
     http,
-    listener::{Accepted, Limit},
+    listener::{Accepted, Limit, TLS_REQUIRED},
     listeners::{Addresses, Listeners},
     shared::Shared,
 };
@@ -106,7 +106,12 @@ impl Edge {
             let webhook = Webhook::new(webhook)?;
             let saved_keys = node.data_dir.as_ref().map(|dir| SavedKeys::new(dir, &auth));
             let auth = Auth::new(&auth)?;
-            let (listeners, mut addresses) = Listeners::bind(http, rtmp, tls.as_ref(), &balancer)?;
+            let (listeners, mut addresses) = Listeners::bind(
+                (http, &node.http_url),
+                (rtmp, &node.rtmp_url),
+                tls.as_ref(),
+                &balancer,
+            )?;
             let certificate = tls.map(|tls| tls.certificate);
             let host = certificate.as_ref().and_then(|own| own.host());
             let is_known = !node.http_url.is_empty() || host.is_some();
@@ -223,6 +228,7 @@ impl Edge {
             tasks.spawn(essential("streams", streams.clone().run()));
             tasks.spawn(essential("LiveKit calls", shared.livekit.clone().run()));
             let router = http::router(shared.clone());
+            let health_only = http::health_only(shared.clone());
             let pools = streams.node.pools();
             let http_limit = Limit {
                 connections: pools.add("HTTP connections", limits.http_connections),
@@ -234,7 +240,15 @@ impl Edge {
             };
             for listener in listeners.http {
                 let (shared, router) = (shared.clone(), router.clone());
-                let serve = move |accepted| http::serve(shared.clone(), accepted, router.clone());
+                let health_only = health_only.clone();
+                let serve = move |accepted: Accepted| {
+                    let router = if accepted.needs_tls {
+                        &health_only
+                    } else {
+                        &router
+                    };
+                    http::serve(shared.clone(), accepted, router.clone())
+                };
                 tasks.spawn(essential(
                     "listener",
                     listener.serve(streams.clone(), http_limit.clone(), serve),
@@ -288,6 +302,15 @@ async fn serve_rtmp(streams: Arc<Streams>, mut accepted: Accepted) {
     let Some(peer) = Box::pin(accepted.client(&streams)).await else {
         return;
     };
+    // Closed before the handshake, so that the client never sends its token or stream key.
+    if accepted.needs_tls {
+        // A TCP health check sends nothing, and is no refusal.
+        if accepted.first_byte(streams.limits.setup).await.is_some() {
+            rejected(TLS_REQUIRED);
+            tracing::info!(%peer, "RTMP without TLS refused; use RTMPS, or set rtmp.allow_plain");
+        }
+        return;
+    }
     // A still screen sends nothing, and encoders answer no RTMP ping meanwhile. Other clients reach one of these limits first.
     let limit = streams.limits.publisher_idle + streams.limits.stall;
     if let Err(error) = accepted.set_keepalive(limit) {

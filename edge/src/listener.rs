@@ -14,7 +14,7 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
     time::timeout,
 };
-use tokio_util::{either::Either, sync::CancellationToken};
+use tokio_util::either::Either;
 
 use crate::proxy_protocol;
 
@@ -32,12 +32,17 @@ const MAX_UNSENT: u32 = 16 * 1024;
 /// The time before and between TCP keepalive probes.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
+/// The error of a connection that [needs TLS](Accepted::needs_tls).
+pub(crate) const TLS_REQUIRED: &str = "tls_required";
+
 /// A listener that accepts a bounded number of connections at once.
 pub(crate) struct Listener {
     tcp: TcpListener,
     tls: Option<Acceptor>,
     /// Whether trusted proxies use the PROXY protocol here.
     is_proxied: bool,
+    /// Whether users must connect to the listener with TLS instead.
+    pub(crate) is_superseded: bool,
 }
 
 /// The most connections of all listeners of a protocol together.
@@ -53,6 +58,8 @@ pub(crate) struct Accepted {
     tcp: TcpStream,
     tls: Option<Acceptor>,
     is_proxied: bool,
+    /// It may send no credentials, because neither this edge nor a trusted proxy has encrypted it.
+    pub(crate) needs_tls: bool,
     peer: SocketAddr,
     pub(crate) permit: Slot,
 }
@@ -143,6 +150,7 @@ impl Listener {
             tcp: socket.listen(BACKLOG)?,
             tls,
             is_proxied,
+            is_superseded: false,
         })
     }
 
@@ -159,16 +167,16 @@ impl Listener {
     ) where
         F: Future<Output = ()> + Send + 'static,
     {
-        while let Some(accepted) = self.accept(&limit, &streams.stop).await {
+        while let Some(accepted) = self.accept(&limit, &streams).await {
             streams.tasks.spawn(serve(accepted));
         }
     }
 
-    /// The next connection; `None` once `stop` is cancelled. One over the limit is closed without a response, which
+    /// The next connection; `None` once the edge stops. One over the limit is closed without a response, which
     /// would cost what the limit protects.
-    async fn accept(&self, limit: &Limit, stop: &CancellationToken) -> Option<Accepted> {
+    async fn accept(&self, limit: &Limit, streams: &Streams) -> Option<Accepted> {
         loop {
-            let accepted = stop.run_until_cancelled(self.tcp.accept()).await?;
+            let accepted = streams.stop.run_until_cancelled(self.tcp.accept()).await?;
             let (tcp, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
@@ -187,11 +195,14 @@ impl Listener {
             let _ = SockRef::from(&tcp).set_tcp_congestion(b"bbr");
             // Nagle's algorithm would delay frames.
             if tcp.set_nodelay(true).is_ok() {
+                let peer = canonical(peer);
+                let proxies = &streams.rooms.steering.proxies;
                 return Some(Accepted {
                     tcp,
                     tls: self.tls.clone(),
                     is_proxied: self.is_proxied,
-                    peer: canonical(peer),
+                    needs_tls: self.is_superseded && !proxies.trusts(peer.ip()),
+                    peer,
                     permit,
                 });
             }

@@ -60,9 +60,10 @@ fn url(scheme: &str, host: Option<&str>, address: SocketAddr, usual: u16) -> Str
 }
 
 impl Listeners {
+    /// Each address comes with the public URL that the operator has set, which may be empty.
     pub(crate) fn bind(
-        http: SocketAddr,
-        rtmp: SocketAddr,
+        (http, http_url): (SocketAddr, &str),
+        (rtmp, rtmp_url): (SocketAddr, &str),
         tls: Option<&Tls>,
         balancer: &Balancer,
     ) -> Result<(Listeners, Addresses), BindError> {
@@ -84,21 +85,32 @@ impl Listeners {
         };
         if let Some(address) = tls.http {
             let protocols = ["h2", "http/1.1", ACME_PROTOCOL, turn::ALPN];
-            let tls = Acceptor::new(tls.certificate.clone(), &protocols)?;
+            let acceptor = Acceptor::new(tls.certificate.clone(), &protocols)?;
             let names = ("https", "http.tls_listen");
-            let (listener, bound) = listen(names, address, Some(tls), balancer)?;
+            let (listener, bound) = listen(names, address, Some(acceptor), balancer)?;
+            listeners.http[0].is_superseded =
+                !tls.allows_plain_http && !is_plain_intended(addresses.http, "http", http_url);
             listeners.http.push(listener);
             addresses.https = Some(bound);
         }
         if let Some(address) = tls.rtmp {
-            let tls = Acceptor::new(tls.certificate.clone(), &[])?;
+            let acceptor = Acceptor::new(tls.certificate.clone(), &[])?;
             let names = ("rtmps", "rtmp.tls_listen");
-            let (listener, bound) = listen(names, address, Some(tls), balancer)?;
+            let (listener, bound) = listen(names, address, Some(acceptor), balancer)?;
+            listeners.rtmp[0].is_superseded =
+                !tls.allows_plain_rtmp && !is_plain_intended(addresses.rtmp, "rtmp", rtmp_url);
             listeners.rtmp.push(listener);
             addresses.rtmps = Some(bound);
         }
         Ok((listeners, addresses))
     }
+}
+
+/// Whether a listener without TLS is local, or the one to which other edges are configured to send users.
+fn is_plain_intended(address: SocketAddr, plain_scheme: &str, public_url: &str) -> bool {
+    let scheme = public_url.split_once("://").map(|(scheme, _)| scheme);
+    address.ip().is_loopback()
+        || scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(plain_scheme))
 }
 
 fn listen(

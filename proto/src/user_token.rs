@@ -1,6 +1,11 @@
-//! The times and the role in a user's token, which edges and controllers must read alike.
+//! The times, the tenant and the role in a user's token, which edges and controllers must read alike.
 
 use std::str::FromStr;
+
+use crate::{
+    ids::Tenant,
+    version::{CURRENT, Version},
+};
 
 /// How far the clocks of a node and of the issuer of tokens may differ, in seconds.
 pub const LEEWAY: u64 = 10;
@@ -14,6 +19,13 @@ pub fn issued_ms(iat: Option<f64>, nbf: Option<f64>, now: u64) -> u64 {
         None => nbf.filter(|nbf| *nbf as u64 <= now),
     };
     issued.map_or(0, |seconds| (seconds * 1e3) as u64)
+}
+
+/// The tenant for which the key `id` from a key file signs; none: all. `all_tenants` has the IDs that an operator has
+/// allowed that. In `release_0_9` every such key signs for all tenants.
+pub fn tenant_of_file_key(id: &str, all_tenants: &[String], backbone: Version) -> Option<Tenant> {
+    let signs_for_all = backbone < CURRENT || all_tenants.iter().any(|allowed| allowed == id);
+    (!signs_for_all).then(Tenant::default_tenant)
 }
 
 /// The claim `video.role`, which gives the defaults of a token's grants. Nobody moderates a higher role.

@@ -85,6 +85,8 @@ pub(crate) struct Shared {
     pub load: Mutex<Option<control::EdgeLoad>>,
     /// How its streams have arrived.
     pub delivery: Mutex<Option<control::Delivery>>,
+    /// The IDs in an edge's own key file.
+    pub own_keys: Mutex<Vec<String>>,
     /// The CPU use that is reported, once it is measured.
     pub cpu_percent: Mutex<Option<u32>>,
     /// The limits that tenants share.

@@ -17,9 +17,9 @@ pub enum Verb {
     Create {
         /// Its name, which the audit log records
         name: String,
-        /// viewer reads; operator also changes nodes, links and rooms; admin may do everything; app manages one
-        /// tenant's rooms, keys and webhooks
-        #[arg(long, value_parser = ["viewer", "operator", "admin", "app"])]
+        /// monitor reads nodes and links, but no data of users; viewer also reads all tenants' rooms and attendance;
+        /// operator also changes nodes, links and rooms; admin may do everything; app manages one tenant's rooms, keys and webhooks
+        #[arg(long, value_parser = ["monitor", "viewer", "operator", "admin", "app"])]
         role: String,
         /// The tenant of an app token
         #[arg(long, required_if_eq("role", "app"))]

@@ -8,7 +8,7 @@ use super::{changes::Audit, overrides::Reason, printable::escaped};
 
 /// Show, hold or release the backbone's version
 ///
-/// The version rises 60 s after every known node and controller runs a new release. It never falls: older nodes are then
+/// The version rises 60 s after every known node and controller runs a new release, unless a key has to be bound first. It never falls: older nodes are then
 /// refused. `longspan --version` shows the release of this binary.
 #[derive(Debug, Args)]
 pub struct Options {
@@ -52,32 +52,50 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
 }
 
 fn text(backbone: BackboneVersion) -> String {
-    let summary = fields! {
+    let mut text = fields! {
         "Version" => backbone.version,
         "Rises to" => rise(&backbone),
         "Hold" => backbone.hold.as_ref().map(held_by),
     };
-    if backbone.behind.is_empty() {
-        return summary;
+    if !backbone.behind.is_empty() {
+        let behind = table! { node in &backbone.behind;
+            "NAME" => node.name,
+            "ROLE" => node.kind.as_str(),
+            "RELEASE" => escaped(&node.release),
+            "STATUS" => node.is_up.map(|is_up| if is_up { "up" } else { "down" }),
+        };
+        text.extend([
+            "\nUpgrade these, or remove them with longspan node rm:\n",
+            &behind,
+        ]);
     }
-    let behind = table! { node in &backbone.behind;
-        "NAME" => node.name,
-        "ROLE" => node.kind.as_str(),
-        "RELEASE" => escaped(&node.release),
-        "STATUS" => node.is_up.map(|is_up| if is_up { "up" } else { "down" }),
-    };
-    format!("{summary}\nUpgrade these, or remove them with longspan node rm:\n{behind}")
+    if !backbone.unbound_keys.is_empty() {
+        text +=
+            "\nThese keys sign for all tenants, and would then sign only for the tenant default:\n";
+        let line = |id: &String| format!("{}: {}\n", escaped(id), bind_key(id));
+        text.extend(backbone.unbound_keys.iter().map(line));
+    }
+    text
 }
 
 /// The next version, and what it waits for.
 fn rise(backbone: &BackboneVersion) -> Option<String> {
-    let when = match (backbone.behind.is_empty(), backbone.hold.is_some()) {
-        (false, false) => "when all nodes and controllers are upgraded",
-        (false, true) => "when all nodes and controllers are upgraded, and the hold is released",
-        (true, true) => "when the hold is released",
-        (true, false) => "within about a minute; if it does not, see longspan status",
+    let conditions = [
+        (!backbone.behind.is_empty()).then_some("all nodes and controllers are upgraded"),
+        (!backbone.unbound_keys.is_empty()).then_some("all keys are bound"),
+        backbone.hold.as_ref().map(|_| "the hold is released"),
+    ];
+    let when = match &Vec::from_iter(conditions.into_iter().flatten())[..] {
+        [] => "within about a minute; if it does not, see longspan status".to_owned(),
+        conditions => format!("when {}", conditions.join(", and ")),
     };
     (backbone.version != backbone.target).then(|| format!("{}, {when}", backbone.target))
+}
+
+/// The remedy for a key that holds the version back.
+pub fn bind_key(id: &str) -> String {
+    let id = escaped(id);
+    format!("run longspan key bind {id} --tenant TENANT, or longspan key bind {id} --all-tenants")
 }
 
 /// Who holds the version, and why.

@@ -1,11 +1,11 @@
 //! `longspan key …`: the keys with which users' tokens are signed. A tenant's keys are in the controllers' store;
-//! those in a key file (`auth.jwt_keys`) sign for any tenant. See also [`access_tokens`] and [`stream_keys`].
+//! those in a key file (`auth.jwt_keys`) sign for `default` until they are bound. See also [`access_tokens`] and [`stream_keys`].
 
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
 use longspan_api::{
-    BindRequest, KeySettings, NewSigningKey, RevokeRequest, SigningKey, SigningKeyRequest,
+    BindRequest, KeyKind, KeySettings, NewSigningKey, RevokeRequest, SigningKey, SigningKeyRequest,
 };
 use longspan_command::{
     Context, Failure, Outcome, http::escape, jwt_keys, output, table, text_file,
@@ -28,13 +28,16 @@ pub enum Verb {
         #[arg(long, conflicts_with = "file")]
         tenant: Option<String>,
     },
-    /// Bind a key from a controller's key file to one tenant, so that it signs for no other
+    /// Bind a key from a key file to one tenant, or let it sign for all; until then it signs for `default`
     Bind {
         /// The ID, as listed by `longspan key ls --stored`
         id: String,
-        /// The tenant
-        #[arg(long)]
-        tenant: String,
+        /// The only tenant that it signs for
+        #[arg(long, required_unless_present = "all_tenants")]
+        tenant: Option<String>,
+        /// Let it sign for every tenant, present and future; a token's claim `tenant` chooses
+        #[arg(long, conflicts_with = "tenant")]
+        all_tenants: bool,
         /// Has no effect
         #[arg(long)]
         force: bool,
@@ -66,8 +69,8 @@ pub enum Verb {
 
 /// Create a signing key; its secret is shown only once
 ///
-/// The controllers store the key, and it signs for one tenant. With only --id, or with --file, it is added to a key
-/// file instead and signs for any tenant.
+/// The key signs for one tenant, and the controllers store it. With only --id, or with --file, it is added to a key
+/// file instead, and signs for `default` until you run `longspan key bind`.
 #[derive(Debug, Args)]
 #[command(
     group(ArgGroup::new("stored").multiple(true).conflicts_with("file")),
@@ -119,13 +122,18 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         Verb::Bind {
             id,
             tenant,
+            all_tenants,
             force,
             owner,
         } => {
             let path = format!("/keys/{}/bind", escape(&id));
-            let done = format!("{id}: bound to {tenant}");
+            let done = format!(
+                "{id}: bound to {}",
+                tenant.as_deref().unwrap_or("all tenants")
+            );
             let body = BindRequest {
                 tenant,
+                all_tenants,
                 force,
                 owner: owner.name(),
             };
@@ -162,7 +170,7 @@ fn create_in_file(file: &Path, id: &str, context: &Context) -> Outcome {
         file.display()
     );
     eprintln!(
-        "longspan: warning: key {id} signs for any tenant; if the file is a controller's, bind it with: longspan key bind {id} --tenant TENANT"
+        "longspan: from backbone version 0.10 on, key {id} signs only for the tenant default; longspan key bind changes that"
     );
     output::object(context.format, &json!({ "id": id, "secret": secret }))
 }
@@ -218,7 +226,7 @@ fn list_stored(keys: Vec<SigningKey>) -> String {
     }
     table! { key in &keys;
         "ID" => key.id,
-        "TENANT" => key.tenant,
+        "TENANT" => key.tenant.as_deref().or((key.kind != KeyKind::Revoked).then_some("(all)")),
         "KIND" => key.kind,
         "KIDS" => key.kids,
         "CREATED" => output::utc_time(key.created_ms),

@@ -43,7 +43,7 @@ pub enum Verb {
     Revoke(Target),
     /// Accept a revoked node's certificates again
     Unrevoke(Target),
-    /// Remove a node or a controller that is down; a revocation stays in effect
+    /// Remove a node or a controller that is down, and revoke the node's certificates
     Rm {
         /// The relay, edge or controller
         id: String,

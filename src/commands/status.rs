@@ -335,6 +335,12 @@ impl Status {
             let message = backbone_version::consequence(&backbone, node);
             self.report(severity, &format!("{} {}", node.kind, node.name), message);
         }
+        for id in &backbone.unbound_keys {
+            let (version, remedy) = (&backbone.version, backbone_version::bind_key(id));
+            let message =
+                format!("signs for all tenants and holds the backbone at {version}; {remedy}");
+            self.report(Severity::Warning, &format!("key {id}"), message);
+        }
         if let Some(hold) = &backbone.hold {
             let (version, held) = (&backbone.version, backbone_version::held_by(hold));
             let message = format!("{version} is {held}; end that with longspan version release");
@@ -460,10 +466,6 @@ impl Status {
             Ok(keys) => keys,
             Err(why) => return self.report(Severity::Warning, "signing keys", why.to_string()),
         };
-        // A new backbone has one unbound key, and no other key's rooms that it could enter.
-        if matches!(&keys[..], [only] if only.tenant.is_none() && only.warnings.len() == 1) {
-            return;
-        }
         for SigningKey { id, warnings, .. } in keys {
             for warning in warnings {
                 self.report(Severity::Warning, &format!("key {id}"), warning);

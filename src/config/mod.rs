@@ -394,6 +394,8 @@ pub struct Public {
     pub listen: SocketAddr,
     /// TCP address for the same with TLS.
     pub tls_listen: Option<SocketAddr>,
+    /// Users may connect to `listen` although there is `tls_listen`.
+    pub allow_plain: bool,
     /// URL for users. Default: the bound address.
     pub public_url: Option<String>,
 }

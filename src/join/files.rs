@@ -254,18 +254,15 @@ fn edge(reply: &EnrolReply, host: &str, join: &Join) -> Outcome<Table> {
     table.insert("rtmp".to_owned(), listener(rtmp, rtmp_url).into());
     let webrtc = section([("listen", webrtc.to_string().into())]);
     table.insert("webrtc".to_owned(), webrtc.into());
-    if !reply.user_keys.is_empty() {
-        let auth = section([
+    let auth = match reply.tenant.as_str() {
+        "" => section([
             // Only for a rollback (`release_0_9`), whose edges keep the keys in this file.
             ("jwt_keys", "jwt-keys.toml".into()),
             ("renew", true.into()),
-        ]);
-        table.insert("auth".to_owned(), auth.into());
-    }
-    if !reply.tenant.is_empty() {
-        let auth = section([("tenant", reply.tenant.clone().into())]);
-        table.insert("auth".to_owned(), auth.into());
-    }
+        ]),
+        tenant => section([("tenant", tenant.into())]),
+    };
+    table.insert("auth".to_owned(), auth.into());
     if let Some(tls) = UserTls::open(join, Role::Edge)? {
         let told = join.public_url.is_some().then_some(host);
         tls.add_to(&mut table, told)?;

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::config::{self, Document, values};
 
-/// The id of the first key of users' tokens.
+/// The ID of the first key of users' tokens, which signs for the tenant `default`.
 const KEY_ID: &str = "app";
 
 /// How long the controller's own certificate is valid.

@@ -22,7 +22,8 @@ use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    BoundRole, edge_ice, edge_limits::limits, edge_steering, monitor, node, public_tls::PublicTls,
+    BoundRole, edge_ice, edge_limits::limits, edge_steering, monitor, node, old_key_file,
+    public_tls::PublicTls,
 };
 use crate::config;
 
@@ -47,6 +48,7 @@ pub async fn bind(
     let recording = recording(&config)?;
     let transcoding = transcoding(&config.transcoding)?;
     let warnings = lacks_url(&config);
+    let old_keys = old_key_file::find(&config);
     let webrtc = webrtc(&config).await;
     let external_ice = edge_ice::ice_servers(&config.webrtc)?;
     let records = config.relay.records.clone();
@@ -69,6 +71,8 @@ pub async fn bind(
             certificate: public.certificate.clone(),
             http: config.http.tls_listen,
             rtmp: config.rtmp.tls_listen,
+            allows_plain_http: config.http.allow_plain,
+            allows_plain_rtmp: config.rtmp.allow_plain,
         }),
         webrtc: Some(webrtc),
         external_ice,
@@ -87,6 +91,10 @@ pub async fn bind(
         handle.stay_out_of_service().await;
     } else if let Some(delay) = assumed_delay {
         handle.streams().rooms.admission.assume_balancer(delay);
+    }
+    if let Some(file) = old_keys {
+        let delete = old_key_file::delete(file, handle.node().clone());
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(delete));
     }
     let recorded = handle.clone();
     telemetry.sources.push(Box::new(move |at_ms, span_ms| {

@@ -10,6 +10,7 @@ mod edge_steering;
 pub mod etcd;
 mod monitor;
 mod node;
+mod old_key_file;
 mod public_tls;
 mod range;
 mod relay;

@@ -18,7 +18,7 @@ export async function start({ cert, key }, undo) {
     const { id, http } = backbone.edge(region);
     const file = join(backbone.data, "nodes", id, "config.toml");
     const url = urlOf(region);
-    const config = (await readFile(file, "utf8")).replace(`public_url = "${http}"`, `public_url = "${url}"\ntls_listen = "${SERVER}:${port}"`);
+    const config = (await readFile(file, "utf8")).replace(`public_url = "${http}"`, `public_url = "${url}"\ntls_listen = "${SERVER}:${port}"\nallow_plain = true`);
     // The controller does not trust the certificate, so it must not check the URL.
     await writeFile(file, `${config}\n[public_tls]\ncert = "${cert}"\nkey = "${key}"\n[steering]\ncheck_url = false\n`);
     backbone.longspan("lab", "node", "restart", id);

@@ -288,7 +288,7 @@ fn keys_sign_tokens() {
         "key", "create", "--file", file, "--id", "school", "-o", "json",
     ]);
     assert_eq!(code, 0, "{errors}");
-    assert!(errors.contains("signs for any tenant"), "{errors}");
+    assert!(errors.contains("only for the tenant default"), "{errors}");
     let key: Value = serde_json::from_str(&out).expect("JSON");
     assert_eq!(key["secret"].as_str().map(str::len), Some(64));
     refused(

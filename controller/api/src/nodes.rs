@@ -186,6 +186,9 @@ pub struct NodeStatus {
     /// The use of its shared limits, which `GET /limits` shows.
     #[serde(skip)]
     pub limits: Vec<crate::LimitUsage>,
+    /// The IDs in an edge's own key file, which `GET /version` names.
+    #[serde(skip)]
+    pub own_keys: Vec<String>,
 }
 
 /// The playing time of the streams that are watched at an edge.

@@ -204,7 +204,7 @@ pub struct UnreachedEdge {
 pub struct SigningKey {
     /// Its ID.
     pub id: String,
-    /// The only tenant that it signs for. Null: any, as keys from key files do until they are bound.
+    /// The only tenant that it signs for. Null: all tenants, unless it is revoked.
     pub tenant: Option<String>,
     /// What it consists of.
     pub kind: KeyKind,
@@ -268,12 +268,16 @@ pub struct NewSigningKey {
     pub unreached: Vec<UnreachedEdge>,
 }
 
-/// Binds a key from a key file to a tenant.
+/// Binds a key from a key file to one tenant, or to all.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindRequest {
-    /// The only tenant that it signs for from now on.
-    pub tenant: String,
+    /// The only tenant that it signs for from now on. Required without `all_tenants`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// It signs for all tenants, until it is bound to one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_tenants: bool,
     /// It is accepted, and has no effect.
     #[serde(default)]
     pub force: bool,
@@ -294,7 +298,9 @@ pub struct KeySettings {
 string_enum! {
     /// What an API token may do.
     ApiRole {
-        /// Read the state of the backbone.
+        /// Read nodes, links and capacity, but no data of users.
+        Monitor = "monitor",
+        /// Read the state of the backbone and of all tenants, including attendance.
         Viewer = "viewer",
         /// Also change nodes, links, routes and rooms.
         Operator = "operator",

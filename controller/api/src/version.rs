@@ -16,6 +16,10 @@ pub struct BackboneVersion {
     pub hold: Option<VersionHold>,
     /// The controllers and nodes whose release is older than the target, also those that are down or were refused.
     pub behind: Vec<OlderNode>,
+    /// The keys from key files that sign for all tenants now, and would sign only for `default` at the target. While there are
+    /// several tenants, the version waits until each is bound. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unbound_keys: Vec<String>,
 }
 
 /// An operator keeps the backbone's version from rising.

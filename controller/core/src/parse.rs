@@ -30,6 +30,8 @@ const MAX_ADDRESSES: usize = 16;
 const MAX_NETS: usize = 16;
 /// Further warnings of a node are dropped.
 const MAX_WARNINGS: usize = 16;
+/// As many as a key file can have.
+const OWN_KEYS: usize = 64;
 /// Further limits in a node's status are dropped.
 const MAX_LIMITS: usize = 64;
 /// Relays an edge may be attached to.
@@ -190,6 +192,9 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
                 }),
                 warnings: (status.warnings.iter().take(MAX_WARNINGS))
                     .map(|warning| printable(warning, MAX_TEXT))
+                    .collect(),
+                own_keys: (status.own_keys.iter().take(OWN_KEYS))
+                    .map(|id| printable(id, MAX_TEXT))
                     .collect(),
                 load: status.load.map(edge_load),
                 cpu_percent: status.cpu_percent,

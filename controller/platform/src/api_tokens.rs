@@ -8,9 +8,11 @@ use std::{
 
 use longspan_api::{self as api, ApiRole};
 use longspan_clock::unix_ms;
+use longspan_core::state::query;
 use longspan_proto::{
     ids::{NodeId, Tenant},
     text::hex,
+    version::CURRENT,
 };
 use longspan_store::{Author, Collection, Limit, Resource};
 use parking_lot::Mutex;
@@ -127,6 +129,11 @@ impl ApiTokens {
         rate_limit: Option<u32>,
         author: &Author,
     ) -> Result<api::ApiToken, Error> {
+        if role == ApiRole::Monitor {
+            let backbone = self.cx.backbone.inspect(query::backbone_version).await?;
+            let required = backbone.require(CURRENT, "the role monitor");
+            required.map_err(|why| Error::Refused(why.to_string()))?;
+        }
         let text = format!("{PREFIX}{name}_{}", hex(&random::<24>()?));
         let token = ApiToken {
             hash: secret_hash(text.as_bytes()),

@@ -10,6 +10,7 @@ use longspan_proto::{
     },
     ids::NodeId,
     join_token::Role,
+    version::CURRENT,
 };
 use tonic::{Request, Response, Status};
 
@@ -90,10 +91,12 @@ impl Server for Service {
         let services = services(&self.handle)?;
         let address = request.remote_addr().map(|addr| addr.ip().to_canonical());
         let address = address.map(|ip| ip.to_string()).unwrap_or_default();
+        // Such an edge (`release_0_9`) keeps the secrets in a file. Others get them in their sessions.
+        let keeps_file = !CURRENT.is_reached_by(&request.get_ref().version);
         let (enrolment, enrolled) = self.take(&services, request.into_inner(), &address).await?;
         let user_keys = match enrolled.role {
             Role::Relay => String::new(),
-            Role::Edge if enrolled.tenant.is_some() => String::new(),
+            Role::Edge if enrolled.tenant.is_some() || !keeps_file => String::new(),
             Role::Edge | Role::Controller => (services.keys.file_for_joining().await)
                 .map_err(|why| Status::unavailable(why.to_string()))?,
         };

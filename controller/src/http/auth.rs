@@ -23,6 +23,8 @@ const ROOM_ADMIN: &str = "room_admin";
 /// The roles that may call an operation.
 pub type Roles = &'static [&'static str];
 
+/// Reads what has no data of users.
+pub const MONITOR: Roles = &["monitor", "viewer", "operator", "admin"];
 /// Reads the state of the backbone.
 pub const READ: Roles = &["viewer", "operator", "admin"];
 /// Changes nodes, links and routes.

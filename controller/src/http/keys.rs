@@ -85,7 +85,7 @@ pub async fn create_key(app: Call, Body(body): Body<SigningKeyRequest>) -> Reply
     ))
 }
 
-/// Bind a key from a controller's key file to one tenant
+/// Bind a key from a key file to one tenant, or to all
 #[utoipa::path(post, path = "/keys/{id}/bind", params(CredentialPath),
     request_body = BindRequest, responses((status = OK, body = Applied)))]
 pub async fn bind_key(
@@ -93,14 +93,15 @@ pub async fn bind_key(
     path: Path<CredentialPath>,
     Body(body): Body<BindRequest>,
 ) -> Reply<Applied> {
-    let (tenant, author) = (
-        parsed(&body.tenant)?,
-        app.author(None, body.owner.as_deref())?,
-    );
+    if body.tenant.is_some() == body.all_tenants {
+        return Err(Failure::bad("set either tenant or all_tenants"));
+    }
+    let tenant = body.tenant.as_deref().map(parsed).transpose()?;
+    let author = app.author(None, body.owner.as_deref())?;
     Ok(Json(
         app.services()?
             .keys
-            .bind(&path.id, &tenant, &author)
+            .bind(&path.id, tenant.as_ref(), &author)
             .await?,
     ))
 }
@@ -156,7 +157,7 @@ pub async fn create_api_token(app: Call, Body(body): Body<ApiTokenRequest>) -> R
     let tenant = match (&body.role, body.tenant) {
         (ApiRole::Other(role), _) => {
             return Err(Failure::bad(format!(
-                "invalid role {role:?}: expected viewer, operator, admin or app"
+                "invalid role {role:?}: expected monitor, viewer, operator, admin or app"
             )));
         }
         (ApiRole::App, Some(tenant)) => Some(parsed(&tenant)?),

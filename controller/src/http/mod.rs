@@ -76,7 +76,7 @@ pub use self::{
 };
 use self::{
     auth::{
-        ADMINISTER, ADMINISTER_TENANT, MODERATE, OPERATE, OPERATE_TENANT, READ, READ_ROOM,
+        ADMINISTER, ADMINISTER_TENANT, MODERATE, MONITOR, OPERATE, OPERATE_TENANT, READ, READ_ROOM,
         READ_TENANT, Roles,
     },
     failure::{Failure, Reply},
@@ -220,8 +220,8 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
     }
     vec![
         ("nodes", all![
-            nodes::list_nodes => READ,
-            nodes::get_node => READ,
+            nodes::list_nodes => MONITOR,
+            nodes::get_node => MONITOR,
             overrides::cordon_node => OPERATE,
             overrides::uncordon_node => OPERATE,
             overrides::drain_node => OPERATE,
@@ -231,25 +231,25 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             nodes::remove_node => OPERATE,
             outages::get_outages => READ,
             outages::accept_store => ADMINISTER,
-            version::get_version => READ,
+            version::get_version => MONITOR,
             version::hold_version => OPERATE,
             version::release_version => OPERATE,
         ]),
         ("links", all![
-            routes::list_links => READ,
-            diagnosis::get_link_history => READ,
+            routes::list_links => MONITOR,
+            diagnosis::get_link_history => MONITOR,
             overrides::cordon_link => OPERATE,
             overrides::uncordon_link => OPERATE,
             overrides::set_link_cost => OPERATE,
             overrides::set_link_price => OPERATE,
-            tariffs::list_tariffs => READ,
+            tariffs::list_tariffs => MONITOR,
             tariffs::set_tariff => OPERATE,
             tariffs::remove_tariff => OPERATE,
         ]),
         ("routes", all![
-            routes::get_route_table => READ,
+            routes::get_route_table => MONITOR,
             routes::explain_route => READ,
-            routes::get_topology => READ,
+            routes::get_topology => MONITOR,
             overrides::pin_route => OPERATE,
             overrides::unpin_route => OPERATE,
         ]),
@@ -274,7 +274,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             rooms::trace_room => READ,
             diagnosis::diagnose_room => READ_TENANT,
             rooms::move_room => OPERATE,
-            rooms::list_groups => READ,
+            rooms::list_groups => MONITOR,
             outages::recover_group => ADMINISTER,
             rooms::list_policies => READ_TENANT,
             rooms::get_policy => READ_TENANT,
@@ -370,16 +370,16 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
         ]),
         ("activity", all![
             overrides::list_overrides => READ,
-            limits::list_limits => READ,
-            capacity::get_capacity => READ,
-            capacity::get_redundancy => READ,
+            limits::list_limits => MONITOR,
+            capacity::get_capacity => MONITOR,
+            capacity::get_redundancy => MONITOR,
             audit::list_audit_records => READ,
             events::stream_events => READ,
         ]),
         ("discovery", all![
-            discovery::list_controllers => READ,
-            discovery::list_addresses => READ,
-            prometheus::list_prometheus_targets => READ,
+            discovery::list_controllers => MONITOR,
+            discovery::list_addresses => MONITOR,
+            prometheus::list_prometheus_targets => MONITOR,
         ]),
     ]
 }

@@ -63,7 +63,7 @@ pub async fn unrevoke_node(app: Call, node: Path<NodePath>, body: Request) -> Re
 
 /// Remove a node or a controller that is down
 ///
-/// A revocation stays in effect. An edge that has the only copy of recordings or slides is refused without `force`.
+/// A node's certificates are revoked too. An edge that has the only copy of recordings or slides is refused without `force`.
 #[utoipa::path(post, path = "/nodes/{id}/remove", params(NodePath),
     request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
 pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Reply<Change> {

@@ -11,7 +11,7 @@ use longspan_store::ROOT;
 
 /// List metrics endpoints for Prometheus HTTP service discovery
 ///
-/// Every controller responds. Nodes whose `admin.listen` is a loopback address are omitted.
+/// A token with the role `monitor` is enough. Nodes whose `admin.listen` is a loopback address are omitted.
 ///
 /// The key for `after` is `labels.node`.
 #[utoipa::path(get, path = "/prometheus/targets", params(PageQuery),

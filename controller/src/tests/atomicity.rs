@@ -119,6 +119,7 @@ fn script() -> Vec<(&'static str, Value)> {
         ("/tenants", north(json!({}))),
         ("/tenants/north", json!({"quotas": {"viewers": 9}, "policy": {"mode": "lecture", "force": true}})),
         ("/rooms", north(json!({"room": "math"}))),
+        ("/keys/from-file/bind", json!({"all_tenants": true})),
         ("/keys/from-file/bind", north(json!({}))),
         ("/keys/from-file/settings", json!({"server_api": true})),
         ("/class-retention", north(json!({"keep_s": 3600}))),

@@ -157,6 +157,19 @@ async fn a_machine_joins_with_a_token_and_is_a_node() {
 }
 
 #[tokio::test]
+async fn an_edge_gets_no_key_file() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("app = \"{}\"", "s".repeat(32))).unwrap();
+    let world = World::with(|config| {
+        config.enrolment.as_mut().unwrap().user_keys = Some(file.path().into());
+    });
+    let world = world.await;
+    let token = world.token(json!({"role": "edge", "region": "sg"})).await;
+    let reply = world.enrol(&token, &KeyPair::generate().unwrap(), "").await;
+    assert_eq!(reply.unwrap().user_keys, "");
+}
+
+#[tokio::test]
 async fn a_further_controller_gets_what_opens_the_etcd() {
     let server = test_etcd::Server::start(&test_etcd::programs()[0]).await;
     let endpoints = vec![server.endpoint()];

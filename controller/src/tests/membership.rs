@@ -180,6 +180,22 @@ async fn a_revoked_machine_stays_out_and_another_may_take_its_name() {
 }
 
 #[tokio::test]
+async fn each_machine_that_is_removed_stays_out() {
+    let world = World::new().await;
+    let token = json!({"role": "edge", "region": "sg", "uses": 3});
+    let token = world.token(token).await;
+    for _ in 0..2 {
+        let removed = Machine::enrol(&world, &token, "school").await;
+        removed.renew(&world).await.unwrap();
+        assert_eq!(change(&world, "school", "remove").await.0, 200);
+        refused(removed.join(&world, Role::Edge, 1).await, "is revoked");
+        refused(removed.renew(&world).await, "is revoked");
+    }
+    let new = Machine::enrol(&world, &token, "school").await;
+    new.join(&world, Role::Edge, 2).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_revocation_is_taken_back() {
     let world = World::new().await;
     let token = world.token(json!({"role": "relay", "region": "sg"})).await;

@@ -14,7 +14,7 @@ use longspan_platform::Services;
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{Author, BULK, Store, Txn, Write, embedded::Embedded};
 use longspan_tests::{eventually, within};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     Running,
@@ -27,6 +27,18 @@ pub(super) const SECRET: &str = "the-admin-token-of-all-controllers";
 
 async fn store(dir: &Path) -> Arc<dyn Store> {
     Arc::new(Embedded::open(&dir.join("store")).await.unwrap())
+}
+
+/// A store with the platform's fixture, and with further ones.
+async fn store_of_version_1(dir: &Path, more: &[&str]) -> Arc<dyn Store> {
+    let (store, mut txn) = (store(dir).await, Txn::default());
+    for fixture in [include_str!("platform-v1.json")].iter().chain(more) {
+        let fixture: BTreeMap<String, Value> = serde_json::from_str(fixture).unwrap();
+        let entries = fixture.into_iter();
+        (txn.writes).extend(entries.map(|(key, value)| Write::put(key, value.to_string())));
+    }
+    store.commit(txn).await.unwrap();
+    store
 }
 
 /// Returns when it knows who leads.
@@ -82,18 +94,18 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
     assert_eq!(ids().await, ["both", "north", "south"]);
     let keys = leader.keys.list(None).await.unwrap();
     assert!(
-        keys[0].warnings[1].contains("different secrets"),
+        keys[0].warnings[0].contains("different secrets"),
         "{keys:?}"
     );
     assert_eq!(
         (keys[2].files.clone(), keys[2].warnings.len()),
-        (vec!["b".to_owned()], 1)
+        (vec!["b".to_owned()], 0)
     );
 
     let default = Tenant::default_tenant();
     leader
         .keys
-        .bind("south", &default, &author())
+        .bind("south", Some(&default), &author())
         .await
         .unwrap();
     leader.keys.revoke("north", None, &author()).await.unwrap();
@@ -101,7 +113,7 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
     assert!(
         leader
             .keys
-            .bind("north", &default, &author())
+            .bind("north", Some(&default), &author())
             .await
             .is_err()
     );
@@ -110,6 +122,54 @@ async fn edges_get_the_union_of_all_key_files_until_a_key_is_bound_or_revoked() 
     assert_eq!(ids().await, ["_unused"]);
     let stored = store.read("/", None).await.unwrap().entries;
     assert!(stored.iter().all(|it| !it.value.contains(&"s".repeat(32))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_version_waits_until_the_keys_of_a_backbone_with_tenants_are_bound() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store_of_version_1(dir.path(), &[]).await;
+    let running = start("other", &store, None).await;
+    let waits = |version: &Value| version["unbound_keys"] == json!(["unbound"]);
+    running.until("/api/v1/version", waits).await;
+    let release = async || running.post("/api/v1/version/release", json!({})).await.1;
+    assert_eq!(release().await["version"], "0.9");
+
+    let bind = async |id: &str, body| {
+        let path = format!("/api/v1/keys/{id}/bind");
+        running.post(&path, body).await.0
+    };
+    let all = json!({"all_tenants": true});
+    assert_eq!(bind("unbound", json!({})).await, 400);
+    assert_eq!(bind("bound", all.clone()).await, 409);
+    assert_eq!(bind("revoked", all.clone()).await, 404);
+    assert_eq!(bind("mistyped", all.clone()).await, 404);
+    assert_eq!(bind("unbound", all).await, 200);
+    let services = running.handle.services().unwrap();
+    let file = file_for_edges(&services).await;
+    assert!(file.contains_key("unbound"), "for edges of release 0.9.0");
+    assert_eq!(release().await["version"], "0.10");
+
+    let tenant = async || running.get("/api/v1/keys").await[4]["tenant"].clone();
+    assert_eq!(tenant().await, Value::Null);
+    assert_eq!(bind("unbound", json!({"tenant": "north"})).await, 200);
+    assert_eq!(tenant().await, "north");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_scope_of_version_1_opens() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store_of_version_1(dir.path(), &[include_str!("key-scope-v1.json")]).await;
+    let running = start("other", &store, None).await;
+    let has_risen = async || {
+        let (_, version) = running.post("/api/v1/version/release", json!({})).await;
+        version["version"] == "0.10"
+    };
+    eventually("the version rises", has_risen).await;
+    let key = &running.get("/api/v1/keys").await[4];
+    assert_eq!(
+        (&key["id"], &key["tenant"]),
+        (&json!("unbound"), &Value::Null)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,20 +265,7 @@ async fn a_tenants_name_is_not_free_while_its_residency_confines_a_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn resources_of_version_1_open() {
     let dir = tempfile::tempdir().unwrap();
-    let store = store(dir.path()).await;
-    let fixture: BTreeMap<String, serde_json::Value> =
-        serde_json::from_str(include_str!("platform-v1.json")).unwrap();
-    let writes = fixture
-        .iter()
-        .map(|(key, it)| Write::put(key.clone(), it.to_string()))
-        .collect();
-    store
-        .commit(Txn {
-            compares: Vec::new(),
-            writes,
-        })
-        .await
-        .unwrap();
+    let store = store_of_version_1(dir.path(), &[]).await;
     let running = start("other", &store, None).await;
     let services = running.handle.services().unwrap();
 

@@ -63,6 +63,15 @@ async fn migrations_wait_for_the_release_of_a_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_role_monitor_waits_for_the_version() {
+    let controller = Running::on(Some(older_store().await), |_| ()).await;
+    let body = json!({"name": "prometheus", "role": "monitor"});
+    let (status, refusal) = controller.post("/api/v1/api-tokens", body).await;
+    assert_eq!(status, 409, "{refusal}");
+    assert!(refusal.to_string().contains("version 0.10"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_machine_of_the_previous_release_cannot_join_a_new_backbone() {
     let world = World::new().await;
     let mut client = EnrolmentClient::new(world.channel(None).await);

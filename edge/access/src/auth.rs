@@ -9,7 +9,7 @@
 //! As in LiveKit, a grant that is absent is given: `roomJoin` alone allows everything but running the class.
 //! `video.role` replaces these defaults with those of a [`Role`].
 //! The claim `messages` narrows which messages may be published ([`crate::grants`]). The header's
-//! `kid` or the claim `iss` selects the key, which may belong to one tenant. A token is checked on
+//! `kid` or the claim `iss` selects the key, which usually belongs to one tenant. A token is checked on
 //! connecting (for HLS at each request). When it expires its holder leaves a room's messages, and with
 //! `auth.streams_end` publishing and playing end, too. Pure: the time is an argument.
 
@@ -442,7 +442,7 @@ impl Auth {
     fn announce_signers(&self) {
         self.signers.send_modify(|signers| {
             let (keys, stored) = (self.keys.read(), self.stored.read());
-            *signers = Signers::new(stored.era, stored.usable(&keys.configured));
+            *signers = Signers::new(&stored, &keys.configured);
         });
     }
 
@@ -450,6 +450,12 @@ impl Auth {
     pub(crate) fn admits_anybody(&self) -> bool {
         let keys = self.keys.read();
         keys.is_open || self.stored.read().usable(&keys.configured).next().is_some()
+    }
+
+    /// The IDs in this edge's own key file.
+    pub(crate) fn own_keys(&self) -> Vec<String> {
+        let keys = self.keys.read();
+        keys.configured.iter().map(|key| key.id.clone()).collect()
     }
 
     /// Whether the controllers may find further keys on request.
@@ -482,8 +488,9 @@ impl Auth {
             };
         };
         let era = self.stored.read().era;
-        let (claims, (bound, key)) =
-            self.verify(token, |key| (key.tenant.clone(), key.fingerprint))?;
+        let read = |key: &Key| (key.id.clone(), key.tenant.clone(), key.fingerprint);
+        let (claims, (id, bound, key)) = self.verify(token, read)?;
+        let bound = bound.or_else(|| self.stored.read().tenant_of_file_key(&id));
         Auth::grant(claims, bound, Signer::key(era, key), room, verb, now)
     }
 

@@ -49,6 +49,7 @@ impl Saved {
     pub fn revocations(&self) -> Keyring {
         Keyring {
             superseded: self.keyring.superseded.clone(),
+            backbone_version: self.keyring.backbone_version,
             ..Keyring::default()
         }
     }
@@ -225,6 +226,7 @@ mod tests {
                 .into(),
                 superseded: vec!["old".into()],
                 has_key_sets: false,
+                ..Keyring::default()
             },
             shared_key: b"hidden too".to_vec(),
         }

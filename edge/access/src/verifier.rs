@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    auth::{Access, Auth, Denied, Signer, Verb, Worker, remote::Verdicts},
+    auth::{Access, Auth, Config, ConfigError, Denied, Signer, Verb, Worker, remote::Verdicts},
     controller::{self, Keys},
     saved_keys::{Saved, SavedKeys},
     stream_key,
@@ -55,6 +55,7 @@ impl Verifier {
     /// For a node that does not run yet.
     pub fn new(node: Handle, auth: Auth, disk: Option<SavedKeys>) -> Verifier {
         let keys = controller::receive_keys(&node);
+        node.set_own_keys(auth.own_keys());
         let saved = disk.as_ref().and_then(SavedKeys::load);
         if let Some(saved) = &saved {
             auth.set_keyring(&saved.revocations());
@@ -72,6 +73,13 @@ impl Verifier {
             keys_refreshed: Mutex::default(),
             verdicts: Verdicts::new(),
         }
+    }
+
+    /// See [`Auth::change`].
+    pub fn change(&self, config: &Config) -> Result<(), ConfigError> {
+        self.auth.change(config)?;
+        self.node.set_own_keys(self.auth.own_keys());
+        Ok(())
     }
 
     /// The key that all edges share, which is saved with the others; empty: none.

@@ -191,7 +191,7 @@ impl Rooms {
 
     /// Replaces whose tokens are accepted from now on. An error changes nothing.
     pub fn change_auth(&self, config: &auth::Config) -> Result<(), auth::ConfigError> {
-        self.verifier.auth.change(config)
+        self.verifier.change(config)
     }
 
     /// Checks the token or stream key, and the room's control: the part of [`authorize`](Rooms::authorize) that

@@ -33,4 +33,7 @@ mod webrtc;
 mod write_timeout;
 
 pub use self::router::openapi;
-pub(crate) use self::{connection::serve, router::router};
+pub(crate) use self::{
+    connection::serve,
+    router::{health_only, router},
+};

@@ -23,6 +23,7 @@ mod leaders;
 mod logs;
 mod moves;
 mod overload;
+mod plain;
 mod presence;
 mod privacy;
 mod publishers;

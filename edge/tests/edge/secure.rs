@@ -49,6 +49,8 @@ impl Identity {
             certificate: self.certificate.clone(),
             http: any,
             rtmp: any,
+            allows_plain_http: false,
+            allows_plain_rtmp: false,
         }
     }
 }

@@ -16,7 +16,7 @@ scrape_configs:
         refresh_interval: 15s
         authorization:
           type: Bearer # Prometheus 2.42 does not default to it here
-          credentials_file: admin-token # the controller's admin.token_file
+          credentials_file: longspan-token # from: longspan api-token create prometheus --role monitor
     # The admin.listen address of each controller.
     static_configs:
       - targets: ["127.0.0.1:9090"]

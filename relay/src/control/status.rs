@@ -32,6 +32,7 @@ pub(super) fn status(shared: &Shared) -> NodeStatus {
         load: shared.load.lock().clone(),
         cpu_percent: *shared.cpu_percent.lock(),
         delivery: shared.delivery.lock().clone(),
+        own_keys: shared.own_keys.lock().clone(),
         limits: shared.pools.report(),
     }
 }

@@ -317,6 +317,11 @@ impl Handle {
         *self.shared.delivery.lock() = Some(delivery);
     }
 
+    /// Sets the IDs in an edge's own key file, for the controller.
+    pub fn set_own_keys(&self, ids: Vec<String>) {
+        *self.shared.own_keys.lock() = ids;
+    }
+
     /// Sets the CPU use that the node reports to the controller. Each change costs a status message, so noise is ignored.
     pub fn set_cpu_percent(&self, percent: u32) {
         const NOISE: u32 = 2;

@@ -135,6 +135,7 @@ impl Node {
             special_queries: Mutex::default(),
             load: Mutex::default(),
             delivery: Mutex::default(),
+            own_keys: Mutex::default(),
             cpu_percent: Mutex::default(),
             pools: Default::default(),
             is_overloaded: false.into(),

@@ -89,20 +89,39 @@ fn status_warns_of_keys() {
         json!({"id": id, "tenant": tenant, "kind": "secret", "created_ms": 0, "kids": [], "files": [],
                "warnings": warnings})
     };
-    let unbound = key("old", None, &["signs for any tenant"]);
+    let conflict = key("old", None, &["differs"]);
     let failing = key("idp", Some("school"), &["cannot be refreshed: \x1b[2J"]);
     let expected = [
-        "warning key old signs for any tenant",
+        "warning key old differs",
         r"warning key idp cannot be refreshed: \u{1b}[2J",
     ];
-    assert_lines(&status((200, json!([unbound, failing]))), &expected);
-    let conflict = key("old", None, &["signs for any tenant", "differs"]);
-    let out = status((200, json!([conflict])));
-    assert_lines(&out, &["warning key old differs"]);
+    assert_lines(&status((200, json!([conflict, failing]))), &expected);
     let out = status(error(503, "unavailable", "cannot decrypt"));
     assert_lines(&out, &["warning signing keys cannot decrypt"]);
-    let out = status((200, json!([unbound])));
+    let out = status((200, json!([key("app", Some("default"), &[])])));
     assert!(!out.contains("key"), "{out}");
+}
+
+#[test]
+fn status_and_version_name_an_unbound_key_and_the_remedy() {
+    let controller = Controller::start(|path| match path {
+        "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
+        "/version" => (
+            200,
+            json!({"version": "0.9", "target": "0.10", "hold": null, "behind": [], "unbound_keys": ["app"]}),
+        ),
+        _ => (200, json!([])),
+    });
+    let remedy =
+        "run longspan key bind app --tenant TENANT, or longspan key bind app --all-tenants";
+    let warning =
+        format!("warning key app signs for all tenants and holds the backbone at 0.9; {remedy}");
+    assert_lines(&controller.output("status"), &[&warning]);
+    let expected = [
+        "Rises to: 0.10, when all keys are bound",
+        &format!("app: {remedy}"),
+    ];
+    assert_lines(&controller.output("version"), &expected);
 }
 
 #[test]

@@ -188,6 +188,30 @@ impl Machine {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_edge_keeps_no_secret_of_init_in_plain_text() {
+    let controller = Controller::start().await;
+    let edge = Machine::new("edge").join(&controller, &[], &[]);
+    let keys = controller.data.path().join("controller/jwt-keys.toml");
+    let (copy, keyring) = ("jwt-keys.toml", "data/keyring");
+    // Release 0.9.0 has left this.
+    std::fs::copy(&keys, edge.dir.path().join(copy)).expect("a copy");
+    let _running = edge.start();
+    let exists = |name| edge.dir.path().join(name).exists();
+    eventually("the copy is deleted", async || {
+        !exists(copy) && exists(keyring)
+    })
+    .await;
+    let keys = std::fs::read_to_string(keys).expect("a file");
+    let secret = keys.split('"').nth(1).expect("a secret");
+    let mut grep = Command::new("grep");
+    let found = grep.args(["-rl", secret]).arg(edge.dir.path()).output();
+    assert_eq!(
+        String::from_utf8_lossy(&found.expect("grep runs").stdout),
+        ""
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_token_that_opens_nothing_says_why() {
     let controller = Controller::start().await;
     let refused = |token: &JoinToken, why: &str| {

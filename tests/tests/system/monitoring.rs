@@ -123,7 +123,8 @@ impl Prometheus {
             fs::write(data.path().join(name), text).expect("written");
         };
         write("prometheus.yml", &changed);
-        write("admin-token", &text(&backbone.info["admin_token"]));
+        let create = ["api-token", "create", "prometheus", "--role", "monitor"];
+        write("longspan-token", &backbone.run_ok(&create));
         write(
             "longspan.rules.yml",
             &read(&folder().join("longspan.rules.yml")),

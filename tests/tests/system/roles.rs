@@ -19,6 +19,7 @@ const OWN: &str = "north";
 const FOREIGN: &str = "south";
 const ROOM: &str = "math";
 
+const MONITOR: &str = "monitor viewer operator admin";
 const READ: &str = "viewer operator admin";
 const OPERATE: &str = "operator admin";
 const ADMINISTER: &str = "admin";
@@ -31,13 +32,13 @@ const MODERATE: &str = "operator admin app room_admin";
 /// The roles that may call the controller's operations.
 #[rustfmt::skip]
 const CONTROLLER: &[(&str, &str)] = &[
-    (READ, "list_nodes get_node list_links get_route_table explain_route get_topology trace_room list_groups"),
+    (MONITOR, "list_nodes get_node get_version list_links get_link_history list_tariffs get_route_table get_topology"),
+    (MONITOR, "list_groups list_limits get_capacity get_redundancy list_controllers list_addresses list_prometheus_targets"),
+    (READ, "explain_route trace_room"),
     (READ, "list_join_tokens list_overrides list_audit_records stream_events audit_residency"),
-    (READ, "list_controllers list_addresses list_prometheus_targets"),
     (OPERATE, "cordon_node uncordon_node drain_node undrain_node revoke_node remove_node"),
-    (READ, "list_tariffs list_limits get_outages get_capacity get_redundancy"),
+    (READ, "get_outages"),
     (ADMINISTER, "accept_store recover_group"),
-    (READ, "get_version"),
     (OPERATE, "hold_version release_version"),
     (OPERATE, "set_tariff remove_tariff"),
     (OPERATE, "cordon_link uncordon_link set_link_cost set_link_price pin_route unpin_route move_room"),
@@ -69,7 +70,6 @@ const CONTROLLER: &[(&str, &str)] = &[
     (READ_TENANT, "diagnose_room"),
     (READ_TENANT, "list_cdns"),
     (OPERATE_TENANT, "set_cdn remove_cdn"),
-    (READ, "get_link_history"),
     (MODERATE, "list_messages send_message list_state set_state"),
     (READ_ROOM, "get_room list_streams list_participants list_restrictions"),
     (MODERATE, "end_room stop_stream remove_participant ban_participant unban_participant set_permissions"),
@@ -140,7 +140,7 @@ async fn check_api_tokens(world: &World, operation: &Operation, roles: &BTreeSet
         let reply = world.call(id, token, true).await;
         assert_eq!(reply.status, 401, "{id} with {token:?}: {reply:?}");
     }
-    for role in ["viewer", "operator", "admin", "app"] {
+    for role in ["monitor", "viewer", "operator", "admin", "app"] {
         let reply = world.call(id, Some(&world.tokens[role]), true).await;
         match roles.contains(role) {
             true => assert!(reply.is_admitted(), "{id} as {role}: {reply:?}"),
@@ -270,6 +270,7 @@ impl World {
             keys.insert(tenant, create("keys", json!({ "tenant": tenant })).await);
         }
         for (name, role, tenant) in [
+            ("monitor", "monitor", None),
             ("viewer", "viewer", None),
             ("operator", "operator", None),
             ("admin", "admin", None),

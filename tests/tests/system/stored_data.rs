@@ -208,6 +208,8 @@ async fn rooms_messages_policies_overrides_and_audit_records_are_there() {
     assert!(holds(&state["state"]["count"], &count), "{state}");
 
     // Another tenant's, with a token of the key that was there.
+    let binds = async || backbone.run(&["key", "bind", "up", "--all-tenants"]).0 == 0;
+    eventually("an edge has reported its key", binds).await;
     let args = ["key", "token", "--room", "gamma", "--tenant", "school"];
     let token = backbone.run_ok(&args);
     let (_, welcome) = join(

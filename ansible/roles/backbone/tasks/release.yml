@@ -36,3 +36,11 @@
         msg: >-
           The backbone version stays at {{ longspan_version.version }}, because {{ why_kept }}.
           `longspan version release` lets it rise.
+
+- name: Name the signing keys that hold the version back
+  when: longspan_version.unbound_keys is defined
+  ansible.builtin.debug:
+    msg: >-
+      The backbone version stays at {{ longspan_version.version }} until these keys are bound to one tenant or to all:
+      {{ longspan_version.unbound_keys | join(', ') }}. `longspan version` shows the commands.
+  run_once: true

@@ -22,7 +22,10 @@ const RETRY: Duration = Duration::from_secs(1);
 
 impl Stored {
     fn for_edges(&self) -> Result<Keys, Error> {
-        let mut keyring = Keyring::default();
+        let mut keyring = Keyring {
+            all_tenants: self.all_tenants(),
+            ..Keyring::default()
+        };
         for stored_key in &self.keys {
             keyring.keys.extend(self.user_keys(stored_key)?);
             keyring.superseded.push(stored_key.id.clone());
@@ -40,6 +43,7 @@ impl Stored {
             keyring,
             unbound: unbound.collect(),
             file: self.file()?,
+            chosen: self.scopes.iter().map(|scope| scope.id.clone()).collect(),
         })
     }
 
@@ -96,10 +100,16 @@ impl Stored {
 }
 
 impl SigningKeys {
-    /// The key file for a machine that joins; empty if no controller has one.
-    pub async fn file_for_joining(&self) -> Result<String, Error> {
+    /// Returns once the keys that have just been added to this controller's file can be read.
+    pub(super) async fn import_own_file(&self) -> Result<(), Error> {
         let imported = files::import_now(&self.cx.settings, self.cx.leader.store());
         self.files.catch_up(imported.await?).await;
+        Ok(())
+    }
+
+    /// The key file for a machine that joins; empty if no controller has one.
+    pub async fn file_for_joining(&self) -> Result<String, Error> {
+        self.import_own_file().await?;
         let file = self
             .stored()
             .await?
@@ -136,6 +146,7 @@ impl SigningKeys {
         let (mut logged, mut warned) = (None, Vec::new());
         loop {
             let (mut keys, mut files) = (self.keys.changes(), self.files.changes());
+            let mut scopes = self.scopes.changes();
             let result = async { self.publish().await.and(self.supersede_files().await) };
             match result.await {
                 Ok(()) => {
@@ -144,6 +155,7 @@ impl SigningKeys {
                     tokio::select! {
                         _ = keys.changed() => {}
                         _ = files.changed() => {}
+                        _ = scopes.changed() => {}
                     }
                 }
                 Err(why) => {

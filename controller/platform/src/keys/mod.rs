@@ -1,12 +1,13 @@
 //! The keys that sign users' access tokens.
 //!
-//! A key that is created here belongs to one tenant. Keys in controllers' key files sign for any tenant, until a
-//! stored key of the same ID binds or revokes them.
+//! A key that is created here belongs to one tenant. Keys in controllers' key files sign for `default`, until an
+//! operator binds or revokes them.
 //!
-//! * `files`: imports this controller's key file; `keyring`: sends the keys to edges.
+//! * `files`: imports this controller's key file; `binding`: chooses its keys' tenants; `keyring`: sends the keys to edges.
 //! * `secret`: tenants' secrets, for LiveKit's server API and webhooks.
 //! * [`public`]: parses public keys; `key_sets`: fetches them from URLs.
 
+mod binding;
 mod files;
 mod key_sets;
 mod keyring;
@@ -20,14 +21,15 @@ use std::{
 
 use longspan_api::{Applied, KeyKind, NewSigningKey, SigningKey};
 use longspan_clock::unix_ms;
-use longspan_proto::{ids::Tenant, text::hex};
+use longspan_core::state::query;
+use longspan_proto::{ids::Tenant, text::hex, user_token::tenant_of_file_key};
 use longspan_store::{Author, Collection, Limit, Resource, Transaction};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Mutex, time::Instant};
 
 pub use self::files::follow as follow_key_file;
 pub(crate) use self::secret::Secrets;
-use self::{files::KeyFile, public::PublicKey};
+use self::{binding::Scope, files::KeyFile, public::PublicKey};
 use crate::{
     Error,
     context::Context,
@@ -46,6 +48,7 @@ pub struct SigningKeys {
     tenants: Tenants,
     keys: Collection<Key>,
     files: Collection<KeyFile>,
+    scopes: Collection<Scope>,
     /// Held from reading the keys until the state has them.
     publishing: Mutex<()>,
     /// When the key sets were last fetched.
@@ -88,7 +91,7 @@ impl Resource for Key {
         Some((self.id.clone(), "revoked"))
     }
 
-    /// A key that has replaced one in key files stays as revoked, or that one would sign for any tenant again.
+    /// A key that has replaced one in key files stays as revoked, or that one would be accepted again.
     fn without_tenant(self, now_ms: u64) -> Option<Key> {
         self.superseded_ms.map(|_| Key {
             superseded_ms: Some(now_ms),
@@ -132,9 +135,10 @@ struct Stored {
     keys: Vec<Arc<Key>>,
     /// By controller.
     files: BTreeMap<String, Arc<KeyFile>>,
+    scopes: Vec<Arc<Scope>>,
 }
 
-/// A key from key files that is neither bound nor revoked.
+/// A key from key files that is neither bound to a tenant nor revoked.
 #[derive(Default)]
 struct Unbound {
     /// Different secrets, that of the newest file last.
@@ -167,6 +171,12 @@ impl Stored {
             }
         }
         Ok(unbound)
+    }
+
+    /// The IDs of the keys that sign for all tenants.
+    fn all_tenants(&self) -> Vec<String> {
+        let scopes = self.scopes.iter().filter(|scope| scope.all_tenants);
+        scopes.map(|scope| scope.id.clone()).collect()
     }
 
     fn view(&self, stored_key: &Key) -> Result<SigningKey, Error> {
@@ -205,10 +215,8 @@ impl Stored {
 }
 
 impl Unbound {
-    fn view(self, id: &str) -> SigningKey {
-        let mut warnings = vec![format!(
-            "signs for any tenant; bind it with: longspan key bind {id} --tenant TENANT"
-        )];
+    fn view(self, id: &str, tenant: Option<Tenant>) -> SigningKey {
+        let mut warnings = Vec::new();
         if self.secrets.len() > 1 {
             warnings.push(format!(
                 "has different secrets in the key files of {}; all are accepted",
@@ -217,7 +225,7 @@ impl Unbound {
         }
         SigningKey {
             id: id.to_owned(),
-            tenant: None,
+            tenant: tenant.map(Into::into),
             kind: KeyKind::Secret,
             created_ms: self.changed_ms,
             kids: vec![id.to_owned()],
@@ -236,6 +244,7 @@ impl SigningKeys {
             tenants: tenants.clone(),
             keys: cx.leader.collection(),
             files: cx.leader.collection(),
+            scopes: cx.leader.collection(),
             publishing: Mutex::default(),
             fetched: Mutex::default(),
         }
@@ -256,7 +265,10 @@ impl SigningKeys {
             .all()
             .map(|(id, file)| (id.clone(), file.clone()))
             .collect();
-        if keys.is_empty() && files.is_empty() {
+        let mut scopes = Vec::from_iter(self.scopes.view()?.all().map(|(_, scope)| scope.clone()));
+        // A leader of `release_0_9` binds and revokes a key without deleting its scope.
+        scopes.retain(|scope| keys.iter().all(|key| key.id != scope.id));
+        if keys.is_empty() && files.is_empty() && scopes.is_empty() {
             return Ok(None);
         }
         keys.sort_by_key(|key| key.created_ms);
@@ -265,15 +277,18 @@ impl SigningKeys {
             cipher,
             keys,
             files,
+            scopes,
         }))
     }
 
+    /// A key in an edge's own file counts once it has a [`Scope`].
     fn is_in_files(&self, tx: &mut Transaction, id: &str) -> Result<bool, Error> {
-        Ok(self
-            .files
-            .scan(tx)?
-            .all()
-            .any(|(_, file)| file.keys.contains_key(id)))
+        Ok(self.scopes.get(tx, &hashed(id))?.is_some()
+            || self
+                .files
+                .scan(tx)?
+                .all()
+                .any(|(_, file)| file.keys.contains_key(id)))
     }
 
     /// The keys of one tenant, or all; ordered by ID.
@@ -287,8 +302,20 @@ impl SigningKeys {
                 keys.push(stored.view(stored_key)?);
             }
         }
-        if tenant.is_none() {
-            keys.extend(stored.unbound()?.into_iter().map(|(id, key)| key.view(id)));
+        let mut unbound = stored.unbound()?;
+        for scope in &stored.scopes {
+            unbound.entry(&scope.id).or_insert_with(|| Unbound {
+                changed_ms: scope.chosen_ms,
+                ..Unbound::default()
+            });
+        }
+        let backbone = self.cx.backbone.inspect(query::backbone_version).await?;
+        let all_tenants = stored.all_tenants();
+        for (id, key) in unbound {
+            let own = tenant_of_file_key(id, &all_tenants, backbone);
+            if tenant.is_none() || own.as_ref() == tenant {
+                keys.push(key.view(id, own));
+            }
         }
         keys.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(keys)
@@ -357,48 +384,6 @@ impl SigningKeys {
         })
     }
 
-    /// Confines a key from key files to one tenant.
-    pub async fn bind(&self, id: &str, tenant: &Tenant, author: &Author) -> Result<Applied, Error> {
-        self.tenants.get(tenant).await?;
-        let stored = self.stored().await?.ok_or_else(|| not_found(id))?;
-        let unbound = stored.unbound()?.remove(id);
-        let bound = self.cx.change(|tx| {
-            self.tenants.require(tx, tenant)?;
-            tx.audit(author, Key::KIND, id, &format!("bound to {tenant}"));
-            match (self.keys.get(tx, &hashed(id))?, &unbound) {
-                (
-                    Some(Key {
-                        material: Material::Revoked,
-                        ..
-                    }),
-                    _,
-                )
-                | (None, None) => Err(files::not_found(&self.cx.settings, id)),
-                (Some(before), _) if before.tenant.as_ref() == Some(tenant) => Ok(()),
-                (Some(_), _) => Err(Error::Refused(format!(
-                    "key {id} already belongs to another tenant"
-                ))),
-                (None, Some(unbound)) => {
-                    let secrets = unbound
-                        .secrets
-                        .iter()
-                        .map(|secret| stored.cipher.seal(secret));
-                    let key = Key {
-                        id: id.to_owned(),
-                        tenant: Some(tenant.clone()),
-                        created_ms: unbound.changed_ms,
-                        superseded_ms: Some(unix_ms()),
-                        material: Material::Secrets(secrets.collect::<Result<_, _>>()?),
-                        server_api: false,
-                    };
-                    Ok(self.keys.put_beyond_limit(tx, &hashed(id), &key)?)
-                }
-            }
-        });
-        bound.await?;
-        self.distribute().await
-    }
-
     /// Revokes a key; with `tenant`, only one of that tenant. Sessions that began with it continue.
     pub async fn revoke(
         &self,
@@ -430,6 +415,7 @@ impl SigningKeys {
                     server_api: false,
                 };
                 self.keys.put_beyond_limit(tx, &hashed(id), &key)?;
+                self.scopes.delete(tx, &hashed(id))?;
             }
             tx.audit(author, Key::KIND, id, "revoked");
             Ok(())

@@ -68,7 +68,7 @@ impl SigningKeys {
                 Some(_) => return Err(Error::Refused(format!("key {id} is revoked, or not a secret"))),
                 None if tenant.is_none() && self.is_in_files(tx, id)? => {
                     return Err(Error::Refused(format!(
-                        "key {id} signs for any tenant; bind it first: longspan key bind {id} --tenant TENANT"
+                        "key {id} is only in key files; bind it first: longspan key bind {id} --tenant TENANT"
                     )));
                 }
                 None => return Err(not_found(id)),

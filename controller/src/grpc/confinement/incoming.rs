@@ -62,10 +62,11 @@ pub fn incoming(tenant: &str, message: NodeMessage) -> Option<NodeMessage> {
             }
             Some(message)
         }
-        // The names of limits become labels of the operator's metrics.
+        // The names of limits become labels of the operator's metrics, and keys can hold the backbone's version back.
         NodeMessage::Status(status, ..) => Some(NodeMessage::Status(
             longspan_api::NodeStatus {
                 limits: Vec::new(),
+                own_keys: Vec::new(),
                 ..status
             },
             Vec::new(),

@@ -7,6 +7,8 @@ use longspan_proto::{
     control::{Keyring, UserKey, user_key::Material},
     hash::{FNV_OFFSET, fnv1a},
     ids::Tenant,
+    user_token::tenant_of_file_key,
+    version::{CURRENT, Version},
 };
 
 use super::{Config, ConfigError, MIN_SECRET};
@@ -28,7 +30,7 @@ const PLACEHOLDER: &str = "_unused";
 /// A key for one algorithm.
 pub(super) struct Key {
     pub id: String,
-    /// The only tenant that it signs for; none: any.
+    /// The only tenant that it signs for; none: see [`StoredKeys::tenant_of_file_key`].
     pub tenant: Option<Tenant>,
     /// Its secret, if it may call LiveKit's server API.
     pub server_api: Option<EncodingKey>,
@@ -47,6 +49,9 @@ pub(super) struct StoredKeys {
     superseded: HashSet<String>,
     pub has_key_sets: bool,
     pub era: u32,
+    all_tenants: Vec<String>,
+    /// None until a controller has sent keys.
+    backbone: Option<Version>,
 }
 
 fn fingerprint(id: &str, material: &str) -> u64 {
@@ -69,7 +74,7 @@ pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
         }),
         _ => Ok(Key {
             id: id.clone(),
-            tenant: None,
+            tenant: config.tenant.clone(),
             server_api: None,
             fingerprint: fingerprint(id, secret),
             algorithm: Algorithm::HS256,
@@ -132,7 +137,14 @@ impl StoredKeys {
             superseded: keyring.superseded.iter().cloned().collect(),
             has_key_sets: keyring.has_key_sets,
             era: keyring.era,
+            all_tenants: keyring.all_tenants.clone(),
+            backbone: Some(Version::from_wire(keyring.backbone_version)),
         }
+    }
+
+    /// The tenant for which a key from a key file signs; none: all.
+    pub fn tenant_of_file_key(&self, id: &str) -> Option<Tenant> {
+        tenant_of_file_key(id, &self.all_tenants, self.backbone.unwrap_or(CURRENT))
     }
 
     /// These keys, and the configured ones that they leave in effect.

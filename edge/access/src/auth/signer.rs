@@ -5,7 +5,7 @@ use std::{collections::HashSet, fmt, sync::Arc};
 
 use longspan_proto::ids::Tenant;
 
-use super::keys::Key;
+use super::keys::{Key, StoredKeys};
 
 /// The key that has signed a token.
 #[derive(Clone, PartialEq, Eq)]
@@ -49,10 +49,11 @@ impl fmt::Debug for Signer {
 }
 
 impl Signers {
-    pub(super) fn new<'a>(era: u32, keys: impl Iterator<Item = &'a Key>) -> Signers {
-        let keys = keys.map(|key| (key.fingerprint, key.tenant.clone()));
+    pub(super) fn new(stored: &StoredKeys, configured: &[Key]) -> Signers {
+        let tenant = |key: &Key| (key.tenant.clone()).or_else(|| stored.tenant_of_file_key(&key.id));
+        let keys = stored.usable(configured).map(|key| (key.fingerprint, tenant(key)));
         Signers {
-            era,
+            era: stored.era,
             keys: keys.collect(),
         }
     }

@@ -1,5 +1,9 @@
 use jsonwebtoken::{EncodingKey, Header};
-use longspan_proto::wire::envelope::Class;
+use longspan_proto::{
+    control::{UserKey, user_key::Material},
+    version::{CURRENT, PREVIOUS},
+    wire::envelope::Class,
+};
 use serde_json::{Value, json};
 
 use super::*;
@@ -46,8 +50,8 @@ fn with(path: &str, value: Value) -> Value {
 
 #[test]
 fn a_livekit_token_gives_access_to_its_room() {
-    let access = admit(with("tenant", json!("school-3")), Verb::Publish).unwrap();
-    assert_eq!(access.room.to_string(), "school-3/math");
+    let access = admit(with("tenant", json!("default")), Verb::Publish).unwrap();
+    assert_eq!(access.room.to_string(), "default/math");
     assert_eq!(access.identity, "teacher-7");
     assert_eq!(access.expires, Some(NOW + 60));
     assert_eq!(access.grants.check(Class::Log, "chat", None), Ok(()));
@@ -58,6 +62,39 @@ fn a_livekit_token_gives_access_to_its_room() {
         admit(claims(), Verb::Watch).unwrap().room.to_string(),
         "default/math"
     );
+}
+
+#[test]
+fn a_key_from_a_file_signs_for_other_tenants_only_if_it_is_allowed_to() {
+    let auth = auth(false);
+    let opens_north = |id: &str| {
+        let mut claims = with("tenant", json!("north"));
+        claims["iss"] = id.into();
+        let admitted = auth.admit(Some(&sign(&claims, SECRET)), &room(), Verb::Join, NOW);
+        admitted.map(drop).map_err(|denied| denied.slug())
+    };
+    let (yes, no) = (Ok(()), Err("forbidden"));
+    assert_eq!(opens_north("school"), no, "before any keyring");
+    let of_controller = UserKey {
+        id: "app".into(),
+        material: Some(Material::Secret(SECRET.into())),
+        ..UserKey::default()
+    };
+    for (backbone, allowed, expected) in [
+        (CURRENT, "other", [no, no]),
+        (CURRENT, "school", [yes, no]),
+        (CURRENT, "app", [no, yes]),
+        (PREVIOUS, "other", [yes, yes]),
+    ] {
+        auth.set_keyring(&Keyring {
+            keys: vec![of_controller.clone()],
+            all_tenants: vec![allowed.into()],
+            backbone_version: backbone.to_wire(),
+            ..Keyring::default()
+        });
+        let found = ["school", "app"].map(opens_north);
+        assert_eq!(found, expected, "{backbone}, {allowed}");
+    }
 }
 
 #[test]

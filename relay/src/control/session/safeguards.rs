@@ -85,6 +85,10 @@ impl Safeguards {
                 used.superseded.sort_unstable();
                 used.superseded.dedup();
                 used.has_key_sets |= sent.has_key_sets;
+                used.all_tenants.append(&mut sent.all_tenants);
+                used.all_tenants.sort_unstable();
+                used.all_tenants.dedup();
+                used.backbone_version = used.backbone_version.max(sent.backbone_version);
                 *sent = used;
             }
         }

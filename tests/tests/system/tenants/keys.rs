@@ -62,6 +62,38 @@ fn signed(algorithm: &str, kid: &str, pair: &KeyPair) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_first_key_opens_other_tenants_only_while_it_is_bound_to_all() {
+    let backbone = Backbone::start(&ARGS);
+    let (admin, edge) = (Api::admin(&backbone), backbone.region("sg").http);
+    let north = School::create(&admin, "north").await;
+    until(&edge, &north.student("math", "anna"), "north").await;
+    let [own, foreign] = ["default", "north"].map(|tenant| {
+        let token = backbone.run_ok(&["key", "token", "--room", "math", "--tenant", tenant]);
+        token.trim().to_owned()
+    });
+    until(&edge, &own, "default").await;
+    assert_eq!(opens(&edge, &foreign).await, "forbidden");
+
+    // The key of `up` is only in the edges' own file.
+    let bind = |option: &str| backbone.run(&["key", "bind", "up", option]);
+    eventually("an edge has reported it", async || {
+        bind("--all-tenants").0 == 0
+    })
+    .await;
+    assert_eq!(opens(&edge, &foreign).await, "north");
+    assert!(
+        backbone
+            .run_ok(&["key", "ls", "--stored"])
+            .contains("(all)")
+    );
+    assert_eq!(bind("--tenant=north").0, 4);
+    assert_eq!(bind("--tenant=default").0, 0);
+    assert_eq!(opens(&edge, &foreign).await, "forbidden");
+    backbone.run_line("key revoke up");
+    assert_eq!(opens(&edge, &own).await, "token_invalid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_sign_for_their_tenant_only_and_survive_a_restart() {
     let backbone = Backbone::start(&ARGS);
     let (admin, edge) = (Api::admin(&backbone), backbone.region("sg").http);

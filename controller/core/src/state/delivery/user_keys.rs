@@ -4,7 +4,7 @@ use longspan_proto::{
     control::{Keyring, UserKey, UserKeys, to_node},
     ids::NodeId,
     text::hex,
-    version,
+    version::{self, Version},
 };
 use serde::Deserialize;
 
@@ -16,19 +16,22 @@ use crate::state::{DeliveryMut, key::Key, nodes::Node, store::Store};
 pub struct Keys {
     /// The tenants' keys, for all edges.
     pub keyring: Keyring,
-    /// The keys from controllers' files, which sign for any tenant. Only for edges that joined by a token: the others
+    /// The keys from controllers' files, which are bound to no tenant. Only for edges that joined by a token: the others
     /// have files of their own.
     pub unbound: Vec<UserKey>,
     /// The same as a file, only for edges of `release_0_9`: they accept the keys in their copy of it until it is replaced.
     /// None if no controller has a file.
     pub file: Option<UserKeys>,
+    /// The IDs of keys in key files for which an operator has chosen all tenants, or `default`.
+    pub chosen: Vec<String>,
 }
 
 impl Delivery {
-    pub fn keyring(&self, store: &Store, node: &Node) -> Option<Keyring> {
+    pub fn keyring(&self, store: &Store, node: &Node, backbone: Version) -> Option<Keyring> {
         let keys = self.user_keys.as_ref()?;
         let mut keyring = keys.keyring.clone();
         keyring.era = store.era().into();
+        keyring.backbone_version = backbone.to_wire();
         if is_member(store, node) {
             keyring.keys.extend_from_slice(&keys.unbound);
         }
@@ -73,7 +76,7 @@ impl DeliveryMut<'_> {
         let file = file.filter(|_| keeps_file && is_member(self.store, node));
         let keyring = self
             .delivery
-            .keyring(self.store, node)
+            .keyring(self.store, node, self.versions.record().version)
             .map(to_node::Message::Keyring);
         if let Some(conn) = node.conn {
             for message in keyring

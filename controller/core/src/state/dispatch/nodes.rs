@@ -40,6 +40,7 @@ impl State {
             }
         }
         self.delivery_mut().directory_changed();
+        self.delivery_mut().push_user_keys();
     }
 
     /// The earlier process of a name is gone: whoever waits for that takes its place.

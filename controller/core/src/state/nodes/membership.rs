@@ -136,22 +136,25 @@ impl Nodes {
         let revocation = self.membership.revoked.get(node);
         let key = Key::Revoked(node.clone());
         let (node, reason, owner) = (node.clone(), reason.clone(), owner.clone());
+        let is_revoked = !store.is_kept(&key) && self.membership.is_revoked(&node);
+        let revoke = || {
+            let revocation = resource::Revocation {
+                reason: asked.reason.clone(),
+                owner: asked.owner.clone(),
+                since_ms: cx.now.unix_ms,
+                accepted_key: None,
+            };
+            (key.clone(), Some(longspan_store::encode(&revocation)))
+        };
         Ok(match action {
             MembershipAction::Revoke => {
-                let is_stored = !store.is_kept(&key);
-                if is_stored && self.membership.is_revoked(&node) {
+                if is_revoked {
                     return Ok(None);
                 }
                 if !self.is_listed(store, &node) {
                     return Err(self.no_member(&node));
                 }
-                let revocation = resource::Revocation {
-                    reason: reason.clone(),
-                    owner: owner.clone(),
-                    since_ms: cx.now.unix_ms,
-                    accepted_key: None,
-                };
-                let resources = vec![(key, Some(longspan_store::encode(&revocation)))];
+                let resources = vec![revoke()];
                 let event = Event::NodeRevoked {
                     node: node.to_string(),
                     reason,
@@ -182,9 +185,13 @@ impl Nodes {
                         "{node} is up: stop it first, or revoke it if you no longer control its machine"
                     )));
                 }
-                let resources = resources_of(store, &node);
+                let mut resources = resources_of(store, &node);
                 if resources.is_empty() {
                     return Err(self.no_member(&node));
+                }
+                // A controller has the CA's key, so a revocation would not keep it out.
+                if !is_revoked && !self.membership.controllers.contains_key(&node) {
+                    resources.push(revoke());
                 }
                 let event = Event::NodeRemoved {
                     node: node.to_string(),

@@ -327,9 +327,8 @@ pub fn view_partition(state: &State) -> Option<Partition> {
 
 /// The keyring of the edge that has this session.
 pub fn keyring_of(state: &State, edge: &NodeId, session: LeaseId) -> Option<Keyring> {
-    state
-        .delivery
-        .keyring(&state.store, edge_in_session(state, edge, session)?)
+    let edge = edge_in_session(state, edge, session)?;
+    (state.delivery).keyring(&state.store, edge, super::backbone_version(state))
 }
 
 /// All edges with a session or a lease.

@@ -1,8 +1,8 @@
 //! What the state knows for edges that are confined to a tenant. `grpc::confinement` filters their sessions.
 
-use longspan_proto::{control::UserKey, ids::NodeId};
+use longspan_proto::{control::UserKey, ids::NodeId, user_token::tenant_of_file_key};
 
-use super::nodes::view_nodes;
+use super::{backbone_version, nodes::view_nodes};
 use crate::state::State;
 
 /// Whether the machine with this public key has a session under this name. A revoked one has none.
@@ -11,11 +11,15 @@ pub fn has_session(state: &State, id: &NodeId, key: [u8; 32]) -> bool {
     node.is_some_and(|node| node.conn.is_some() && node.caller.key == Some(key))
 }
 
-/// The keys that sign for a tenant: its own, and those of no tenant. None until they have been read.
+/// The keys that sign for a tenant: its own, and those from key files that may. None until they have been read.
 pub fn keys_for(state: &State, tenant: &str) -> Option<Vec<UserKey>> {
     let keys = state.delivery.user_keys()?;
     let own = keys.keyring.keys.iter().filter(|it| it.tenant == tenant);
-    Some(own.chain(&keys.unbound).cloned().collect())
+    let from_files = keys.unbound.iter().filter(|key| {
+        tenant_of_file_key(&key.id, &keys.keyring.all_tenants, backbone_version(state))
+            .is_none_or(|only| *only == *tenant)
+    });
+    Some(own.chain(from_files).cloned().collect())
 }
 
 /// A tenant's edges that are not revoked, also those that are down.

@@ -1,9 +1,13 @@
 //! The backbone's version: what holds it back, and when it rises (docs/operator/upgrades.md).
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use longspan_api::{self as api, BackboneVersion, OlderNode};
 use longspan_proto::{
+    ids::Tenant,
     time::Time,
     version::{CURRENT, Version},
     wire::Role,
@@ -46,6 +50,7 @@ pub fn view_version(state: &State) -> BackboneVersion {
         target: CURRENT.to_string(),
         hold: record.hold.clone(),
         behind: behind(state),
+        unbound_keys: unbound_keys(state).unwrap_or_default(),
     }
 }
 
@@ -56,6 +61,36 @@ pub fn can_version_rise(state: &State) -> bool {
         && !state.store.store_state().is_unaccepted
         && !state.grace.is_running()
         && behind(state).is_empty()
+        && unbound_keys(state).is_some_and(|keys| keys.is_empty())
+}
+
+/// Whether an edge has reported a key of this ID in its own key file.
+pub fn is_own_key_of_edge(state: &State, id: &str) -> bool {
+    own_keys_of_edges(state).any(|own| own == id)
+}
+
+fn own_keys_of_edges(state: &State) -> impl Iterator<Item = &String> {
+    let statuses = state.nodes.values().filter_map(|node| node.status.as_ref());
+    statuses.flat_map(|status| &status.own_keys)
+}
+
+/// The keys that the rise would confine to `default`, although they may sign for other tenants as in `release_0_9`. None
+/// while the keys have not been read.
+fn unbound_keys(state: &State) -> Option<Vec<String>> {
+    let default = Tenant::default_tenant();
+    // Such a key can also open the rooms of a tenant that nobody has created.
+    let of_rooms = state.rooms.keys().map(|room| &room.tenant);
+    let mut tenants = state.policies.tenants().keys().chain(of_rooms);
+    if backbone_version(state) >= CURRENT || tenants.all(|tenant| *tenant == default) {
+        return Some(Vec::new());
+    }
+    let keys = state.delivery.user_keys()?;
+    let of_controllers = keys.unbound.iter().map(|key| &key.id);
+    let mut ids = BTreeSet::from_iter(of_controllers.chain(own_keys_of_edges(state)));
+    for decided in keys.keyring.superseded.iter().chain(&keys.chosen) {
+        ids.remove(decided);
+    }
+    Some(ids.into_iter().cloned().collect())
 }
 
 /// Counts the [`RISE_DELAY`].

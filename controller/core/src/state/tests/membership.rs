@@ -65,8 +65,13 @@ fn a_node_that_is_gone_is_listed_until_it_is_removed_and_disturbs_nobody() {
     world.advance(LATER);
     assert_eq!(seen(&world, 0, "hk-relay-1"), None);
     assert!(world.state().nodes.is_empty());
-    // It comes back, and is a node as before.
-    world.join("hk-relay-1", 2, 0);
+    let returned = world.join("hk-relay-1", 2, 0);
+    let closed = &world.controllers[0].closed[&returned];
+    assert!(matches!(closed, CloseReason::Revoked { .. }), "{closed}");
+    assert_eq!(seen(&world, 0, "hk-relay-1"), None);
+
+    change(&mut world, "hk-relay-1", MembershipAction::Unrevoke).unwrap();
+    world.join("hk-relay-1", 3, 0);
     world.settle();
     assert_eq!(seen(&world, 0, "hk-relay-1"), Some((NodeState::Up, false)));
 }

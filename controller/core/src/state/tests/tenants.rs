@@ -18,6 +18,7 @@ fn a_tenants_key_reaches_no_relay() {
     };
     let keyring = Keyring {
         keys: vec![key],
+        backbone_version: version::CURRENT.to_wire(),
         ..Keyring::default()
     };
     // The edge did not join by a token, so it has a key file of its own.
@@ -25,6 +26,7 @@ fn a_tenants_key_reaches_no_relay() {
         keyring: keyring.clone(),
         unbound: vec![UserKey::default()],
         file: Some(Default::default()),
+        ..Keys::default()
     };
     world.input(0, Input::UserKeys(keys));
     world.settle();
@@ -62,6 +64,7 @@ fn of_the_edges_that_joined_by_a_token_only_those_of_release_0_9_get_the_key_fil
         keyring: Keyring::default(),
         unbound: vec![UserKey::default()],
         file: Some(Default::default()),
+        ..Keys::default()
     };
     world.input(0, Input::UserKeys(keys));
     let sent = conns.map(|conn| {

@@ -1,10 +1,15 @@
 //! The backbone's version rises when nothing holds it back, never falls, and keeps older nodes out.
 
-use longspan_proto::version::{CURRENT, PREVIOUS, RELEASE, Version};
+use longspan_proto::{
+    control::UserKey,
+    version::{CURRENT, PREVIOUS, RELEASE, Version},
+};
 use longspan_store::{decode, encode};
 
 use super::{membership::change, *};
 use crate::state::{
+    Keys,
+    key::PlatformKey,
     query::{RISE_DELAY, RiseTimer},
     version::{KEY, Record},
 };
@@ -119,6 +124,51 @@ fn every_known_node_and_controller_holds_the_version_back() {
         rises_after(&mut world, &[running]),
         Some(RISE_DELAY.as_secs())
     );
+}
+
+#[test]
+fn an_unbound_key_holds_the_version_back_if_there_are_several_tenants() {
+    let mut world = upgraded();
+    announce(&mut world, "follower", RELEASE);
+    let edge = join_as(&mut world, "hk-edge-1", 1, RELEASE);
+    let status = NodeStatus {
+        own_keys: vec!["own".into()],
+        ..Default::default()
+    };
+    world.receive(edge, NodeMessage::Status(status, vec![], vec![], vec![]));
+    let mut keys = Keys::default();
+    keys.unbound.push(UserKey {
+        id: "app".into(),
+        ..UserKey::default()
+    });
+    world.input(0, Input::UserKeys(keys.clone()));
+    assert!(rises_after(&mut world, &[edge]).is_some(), "one tenant");
+
+    let north = key::Key::Platform(PlatformKey::Tenant("north".parse().unwrap()));
+    let tenant = r#"{"v": 1, "created_ms": 1, "quotas": {}}"#;
+    put(&mut world, north, tenant.into());
+    let unbound = |world: &World| query::view_version(world.state()).unbound_keys;
+    assert_eq!(unbound(&world), ["app", "own"]);
+    keys.keyring.superseded.push("own".into());
+    world.input(0, Input::UserKeys(keys.clone()));
+    assert_eq!(unbound(&world), ["app"]);
+    assert_eq!(rises_after(&mut world, &[edge]), None);
+
+    keys.chosen.push("app".into());
+    world.input(0, Input::UserKeys(keys));
+    assert!(rises_after(&mut world, &[edge]).is_some());
+    let signing = |world: &World, tenant| query::keys_for(world.state(), tenant).unwrap().len();
+    assert_eq!(signing(&world, "north"), 1);
+
+    store(&mut world, CURRENT, false);
+    let confirmed = ["default", "north"].map(|tenant| signing(&world, tenant));
+    assert_eq!(confirmed, [1, 0], "for tenants' edges");
+    let mut sent = world.controllers[0].pushed[&edge].iter().rev();
+    let version = sent.find_map(|message| match message {
+        to_node::Message::Keyring(keyring) => Some(keyring.backbone_version),
+        _ => None,
+    });
+    assert_eq!(version, Some(CURRENT.to_wire()));
 }
 
 #[test]
