@@ -22,7 +22,7 @@ pub struct Audit {
 /// The options of a room policy.
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Room policy")]
-#[command(group(clap::ArgGroup::new("confinement").multiple(true).args(["residency", "residency_scope"])))]
+#[command(group(clap::ArgGroup::new("confinement").multiple(true).args(["residency", "residency_scope", "lock_residency", "unlock_residency"])))]
 pub struct PolicyOptions {
     /// Retain at most this many messages
     #[arg(long, value_name = "N")]
@@ -36,11 +36,11 @@ pub struct PolicyOptions {
     /// Latency budget (150 ms, 400 ms or 2 s), within which the cheapest path that delivers on time is chosen
     #[arg(long, value_parser = ["interactive", "lecture", "broadcast"])]
     mode: Option<String>,
-    /// Route media only through these countries, such as CN,HK; `any` allows all
+    /// Keep a room's data in these countries, such as CN,HK; `any` allows all
     #[arg(long, value_name = "COUNTRIES", value_delimiter = ',')]
     residency: Option<Vec<String>>,
     /// What the residency binds: the relays that carry media, or all nodes that carry or store the room's data
-    /// [default: media]
+    /// [default with --residency: all]
     #[arg(long, value_name = "SCOPE", value_parser = ["media", "all"])]
     residency_scope: Option<String>,
     /// Keep app tokens from widening the residency
@@ -49,7 +49,7 @@ pub struct PolicyOptions {
     /// Let app tokens widen the residency again
     #[arg(long, conflicts_with = "lock_residency")]
     unlock_residency: bool,
-    /// Set the residency even if no relay is in any of its countries; with the scope `all`, fewer than three or no edge
+    /// Set the residency even if it stops running classes, or its countries lack relays or an edge
     #[arg(long, requires = "confinement")]
     force: bool,
 }

@@ -38,7 +38,7 @@ pub struct Drain {
     /// Return without waiting for the drain to finish
     #[arg(long, conflicts_with = "dry_run")]
     detach: bool,
-    /// Drain an edge even if no other edge can take its members
+    /// Drain even if that stops running classes, or no other edge can take an edge's members
     #[arg(long)]
     force: bool,
 }

@@ -56,6 +56,9 @@ pub enum Verb {
         why: Intent,
         #[command(flatten)]
         ttl: Ttl,
+        /// Cordon even if that stops running classes
+        #[arg(long)]
+        force: bool,
     },
     /// Uncordon the links between two nodes or regions so that routes can use them
     Uncordon {
@@ -180,13 +183,22 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             };
             watch.repeat(show).await
         }
-        Verb::Cordon { ends, why, ttl } => {
+        Verb::Cordon {
+            ends,
+            why,
+            ttl,
+            force,
+        } => {
             let ttl_s = ttl.seconds();
             set(
                 ends,
                 "cordon",
                 why,
-                LinkRequest { ttl_s, ..none },
+                LinkRequest {
+                    ttl_s,
+                    force,
+                    ..none
+                },
                 "cordoned",
             )
             .await

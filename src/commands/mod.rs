@@ -3,6 +3,7 @@
 mod access_tokens;
 mod api_tokens;
 mod audit;
+mod auth_webhooks;
 mod backbone_version;
 mod capacity;
 mod cdn;
@@ -141,6 +142,9 @@ enum Verb {
     /// Manage the webhooks that receive a tenant's events
     #[command(subcommand)]
     Webhook(webhooks::Verb),
+    /// Have edges ask your application whether a user may publish, play or join
+    #[command(subcommand)]
+    AuthWebhook(auth_webhooks::Verb),
     /// Inspect, explain and pin routes
     #[command(subcommand)]
     Route(routes::Verb),
@@ -265,6 +269,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Restream(verb) => Box::pin(restreams::run(verb, context)),
         Verb::Cdn(verb) => Box::pin(cdn::run(verb, context)),
         Verb::Webhook(verb) => Box::pin(webhooks::run(verb, context)),
+        Verb::AuthWebhook(verb) => Box::pin(auth_webhooks::run(verb, context)),
         Verb::ApiToken(verb) => Box::pin(api_tokens::run(verb, context)),
         Verb::Route(verb) => Box::pin(routes::run(verb, context)),
         Verb::Override(verb) => Box::pin(overrides::run(verb, context)),

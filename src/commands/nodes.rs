@@ -33,6 +33,9 @@ pub enum Verb {
         target: Overridden,
         #[command(flatten)]
         ttl: Ttl,
+        /// Cordon even if that stops running classes
+        #[arg(long)]
+        force: bool,
     },
     /// Uncordon a node or a region so that it takes new traffic
     Uncordon(Overridden),
@@ -50,7 +53,7 @@ pub enum Verb {
         /// Reason for the audit log
         #[arg(long, value_name = "TEXT", default_value = "decommissioned")]
         reason: String,
-        /// Remove an edge even if it has the only copy of recordings or slides
+        /// Remove it even if running classes depend on it, or it has the only copy of recordings or slides
         #[arg(long)]
         force: bool,
         /// Show how many classes would stop, and change nothing
@@ -82,12 +85,13 @@ fn path(id: &str, below: &str) -> String {
 }
 
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
-    let set = async |Overridden { scope, why }, operation, ttl_s, result| {
+    let set = async |Overridden { scope, why }, operation, ttl_s, force, result| {
         let body = NodeRequest {
             reason: why.reason,
             owner: why.owner.name(),
             dry_run: why.dry_run,
             ttl_s,
+            force,
             ..NodeRequest::default()
         };
         change(context, &scope.path(operation), &body, result).await
@@ -111,10 +115,12 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         Verb::Ls(watch) => context.show("/nodes", watch, list).await,
         Verb::Show { id, watch } => context.show(&path(&id, ""), watch, show).await,
         Verb::Status(options) => node_status::run(options, context).await,
-        Verb::Cordon { target, ttl } => set(target, "/cordon", ttl.seconds(), "cordoned").await,
-        Verb::Uncordon(it) => set(it, "/uncordon", None, "uncordoned").await,
+        Verb::Cordon { target, ttl, force } => {
+            set(target, "/cordon", ttl.seconds(), force, "cordoned").await
+        }
+        Verb::Uncordon(it) => set(it, "/uncordon", None, false, "uncordoned").await,
         Verb::Drain(drain) => drain::run(drain, context).await,
-        Verb::Undrain(it) => set(it, "/undrain", None, "undrained").await,
+        Verb::Undrain(it) => set(it, "/undrain", None, false, "undrained").await,
         Verb::Revoke(it) => membership(&it.id, "/revoke", it.why, false, "revoked").await,
         Verb::Unrevoke(it) => membership(&it.id, "/unrevoke", it.why, false, "unrevoked").await,
         Verb::Rm {

@@ -21,7 +21,7 @@ use super::{impact, overrides::Owner, wait::POLL_INTERVAL};
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("setting").multiple(true)))]
 #[command(group(ArgGroup::new("intent").multiple(true).args(["reason", "dry_run"])))]
-#[command(group(ArgGroup::new("confinement").multiple(true).args(["residency", "residency_scope"])))]
+#[command(group(ArgGroup::new("confinement").multiple(true).args(["residency", "residency_scope", "unlock_residency", "reset"])))]
 pub struct Policy {
     /// The room [default: list all rooms that have a policy]
     room: Option<String>,
@@ -40,7 +40,7 @@ pub struct Policy {
     /// Latency budget (150 ms, 400 ms or 2 s), within which the cheapest path is chosen
     #[arg(long, group = "setting", requires = "intent", value_parser = ["interactive", "lecture", "broadcast"])]
     mode: Option<String>,
-    /// Route the room's media only through these countries, such as CN,HK; `any` allows all
+    /// Keep the room's data in these countries, such as CN,HK; `any` allows all
     #[arg(
         long,
         value_name = "COUNTRIES",
@@ -50,7 +50,7 @@ pub struct Policy {
     )]
     residency: Option<Vec<String>>,
     /// What the residency binds: the relays that carry media, or all nodes that carry or store the room's data
-    /// [default: media]
+    /// [default with --residency: all]
     #[arg(long, value_name = "SCOPE", group = "setting", requires = "intent", value_parser = ["media", "all"])]
     residency_scope: Option<String>,
     /// Keep app tokens from widening the residency or resetting the policy
@@ -64,7 +64,7 @@ pub struct Policy {
         conflicts_with = "lock_residency"
     )]
     unlock_residency: bool,
-    /// Set the residency even if no relay is in any of its countries; with the scope `all`, fewer than three or no edge
+    /// Set the residency even if it stops running classes, or its countries lack relays or an edge
     #[arg(long, requires = "confinement")]
     force: bool,
     /// Remove the policy: default retention, and any path

@@ -43,6 +43,9 @@ pub enum Verb {
         why: Intent,
         #[command(flatten)]
         ttl: Ttl,
+        /// Pin even if that stops running classes
+        #[arg(long)]
+        force: bool,
     },
     /// Unpin a path so that routing chooses it again
     Unpin {
@@ -88,9 +91,11 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             via,
             why,
             ttl,
+            force,
         } => {
             let body = PinRequest {
                 via,
+                force,
                 ttl_s: ttl.seconds(),
                 ..request(from, to, why)
             };

@@ -369,10 +369,17 @@ impl Status {
 
     fn check_webhooks(&mut self, webhooks: Vec<Webhook>) {
         for Webhook {
-            id, tenant, error, ..
+            id,
+            tenant,
+            error,
+            undelivered,
+            ..
         } in webhooks
         {
-            if let Some(why) = error {
+            let kept = (undelivered > 0).then(|| {
+                format!("undelivered events: {undelivered}; run longspan webhook redeliver {id} --undelivered")
+            });
+            for why in error.into_iter().chain(kept) {
                 self.report(Severity::Warning, &format!("webhook {id} of {tenant}"), why);
             }
         }

@@ -1,7 +1,9 @@
 //! `longspan webhook …`: URLs that receive a tenant's events.
 
 use clap::Subcommand;
-use longspan_api::{RedeliveryRequest, Webhook, WebhookDelivery, WebhookRequest};
+use longspan_api::{
+    RedeliveryRequest, UndeliveredEvents, Webhook, WebhookDelivery, WebhookRequest,
+};
 use longspan_command::{Context, Outcome, failure::Failure, http::escape, output, table};
 use serde_json::{Value, json};
 
@@ -36,12 +38,23 @@ pub enum Verb {
         /// The webhook's ID
         id: String,
     },
-    /// Send an event again; exits with 1 unless the receiver accepts it
+    /// List the rooms whose events a webhook has not accepted within a day
+    Undelivered {
+        /// The webhook's ID
+        id: String,
+    },
+    /// Send one event again, or all undelivered ones
+    ///
+    /// For one event it exits with 1 unless the receiver accepts it.
     Redeliver {
         /// The webhook's ID
         id: String,
         /// The event's ID
-        event: String,
+        #[arg(required_unless_present = "undelivered")]
+        event: Option<String>,
+        /// Send all undelivered events, in the background
+        #[arg(long, conflicts_with_all = ["event", "room"])]
+        undelivered: bool,
         /// The event's room, if it is not among the recent deliveries
         #[arg(long)]
         room: Option<String>,
@@ -94,9 +107,29 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             let json = api.get(&path(&id, "deliveries")).await?;
             printable::show(context.format, json, deliveries)
         }
-        Verb::Redeliver { id, event, room } => {
+        Verb::Undelivered { id } => {
+            let json = api.get(&path(&id, "undelivered")).await?;
+            printable::show(context.format, json, undelivered)
+        }
+        Verb::Redeliver {
+            id,
+            event: Some(event),
+            room,
+            undelivered: false,
+        } => {
             let body = RedeliveryRequest { event, room };
             show_attempt(context, api.send(&path(&id, "redeliver"), &body).await?)
+        }
+        Verb::Redeliver { id, .. } => {
+            let json = api
+                .post(&path(&id, "undelivered/redeliver"), &json!({}))
+                .await?;
+            output::show(context.format, &json, |rooms: Vec<UndeliveredEvents>| {
+                let events: u64 = rooms.iter().map(|room| room.events).sum();
+                format!(
+                    "{id}: events to redeliver: {events}; follow it with longspan webhook undelivered {id}\n"
+                )
+            })
         }
         Verb::Enable { id } => {
             let json = api.post(&path(&id, "enable"), &json!({})).await?;
@@ -115,7 +148,18 @@ fn list(webhooks: Vec<Webhook>) -> String {
         "TENANT" => webhook.tenant,
         "CREATED" => output::utc_time(webhook.created_ms),
         "URL" => webhook.url,
+        "UNDELIVERED" => webhook.undelivered,
         "ERROR" => webhook.error.as_deref().unwrap_or("-"),
+    }
+}
+
+fn undelivered(rooms: Vec<UndeliveredEvents>) -> String {
+    table! { room in &rooms;
+        "ROOM" => room.room,
+        "EVENTS" => room.events,
+        "FAILED" => output::utc_time(room.failed_ms),
+        "EXPIRES" => output::utc_time(room.expires_ms),
+        "STATUS" => if room.redelivering { "redelivering" } else { "kept" },
     }
 }
 

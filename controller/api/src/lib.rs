@@ -11,6 +11,7 @@
 #[macro_use]
 mod string_enum;
 
+mod auth_webhooks;
 mod capacity;
 mod cdn;
 mod classes;
@@ -46,9 +47,9 @@ mod version;
 mod webhooks;
 
 pub use self::{
-    capacity::*, cdn::*, classes::*, credentials::*, database::*, decks::*, diagnosis::*,
-    discovery::*, erasures::*, error::*, events::*, groups::*, limits::*, links::*, nodes::*,
-    outages::*, overrides::*, page::*, params::*, policies::*, recordings::*, residency::*,
-    restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*, tenants::*,
-    usage::*, version::*, webhooks::*,
+    auth_webhooks::*, capacity::*, cdn::*, classes::*, credentials::*, database::*, decks::*,
+    diagnosis::*, discovery::*, erasures::*, error::*, events::*, groups::*, limits::*, links::*,
+    nodes::*, outages::*, overrides::*, page::*, params::*, policies::*, recordings::*,
+    residency::*, restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*,
+    tenants::*, usage::*, version::*, webhooks::*,
 };

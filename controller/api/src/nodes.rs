@@ -291,7 +291,7 @@ pub struct MembershipRequest {
     pub reason: String,
     /// The operator, for the audit log.
     pub owner: Option<String>,
-    /// Remove an edge even if it has the only copy of recordings or slides.
+    /// Remove a node even if running classes depend on it, or it has the only copy of recordings or slides.
     #[serde(default)]
     pub force: bool,
     /// Change nothing, and only report the `impact`.

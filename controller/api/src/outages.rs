@@ -84,7 +84,7 @@ pub struct GroupRecovery {
     pub loss: String,
 }
 
-/// The running classes that a change stops, for all or some of their users.
+/// The running classes that a change stops, for all or some of their users. Except for a revocation, such a change needs `force`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Impact {
     /// Their number.

@@ -88,7 +88,7 @@ pub struct NodeRequest {
     pub dry_run: bool,
     /// Only for `drain`: the seconds until the node should be empty. Default: 600.
     pub deadline_s: Option<f64>,
-    /// Only for `drain`: drain an edge even if no other edge can take its members.
+    /// Only for `cordon` and `drain`: also if it stops running classes, or no other edge can take a drained edge's members.
     #[serde(default)]
     pub force: bool,
 }
@@ -106,6 +106,9 @@ pub struct LinkRequest {
     /// Return what would change, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
+    /// Only for `cordon`: also if it stops running classes.
+    #[serde(default)]
+    pub force: bool,
     /// The network. Default: all.
     pub net: Option<String>,
     /// Apply to the opposite direction too, in one transaction.
@@ -132,6 +135,9 @@ pub struct PinRequest {
     /// Return what would change, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
+    /// Only for `pin`: also if it stops running classes.
+    #[serde(default)]
+    pub force: bool,
     /// The receiving node.
     pub from: String,
     /// The relay that frames come from.

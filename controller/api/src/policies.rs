@@ -147,9 +147,9 @@ pub struct PolicyRequest {
     pub age_s: Option<f64>,
     /// The latency budget.
     pub mode: Option<Mode>,
-    /// The only countries whose relays may carry the room's tracks (ISO 3166-1 alpha-2). Empty allows all.
+    /// The only countries in which the room's data may be (ISO 3166-1 alpha-2). Empty allows all.
     pub residency: Option<Vec<String>>,
-    /// What the residency applies to. Default: `media`.
+    /// What the residency applies to. Default in a request that names countries: `all`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub residency_scope: Option<ResidencyScope>,
     /// Lock or unlock the residency. An `app` token can do neither, and cannot widen a locked one.
@@ -158,7 +158,8 @@ pub struct PolicyRequest {
     /// Remove the whole policy.
     #[serde(default)]
     pub reset: bool,
-    /// Accept a residency that no current relay satisfies; with the scope `all`, fewer than three relays or no edge.
+    /// Accept a residency that stops running classes, or whose countries lack nodes: three relays and an edge, or with the
+    /// scope `media` one relay.
     #[serde(default)]
     pub force: bool,
     /// Change nothing, and only report the `impact`.

@@ -157,15 +157,16 @@ pub struct PolicySettings {
     pub age_s: Option<f64>,
     /// The latency budget.
     pub mode: Option<Mode>,
-    /// The only countries whose relays may carry the tracks (ISO 3166-1 alpha-2). Empty allows all.
+    /// The only countries in which a room's data may be (ISO 3166-1 alpha-2). Empty allows all.
     pub residency: Option<Vec<String>>,
-    /// What the residency applies to. Default: `media`.
+    /// What the residency applies to. Default in a request that names countries: `all`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub residency_scope: Option<crate::ResidencyScope>,
     /// Lock or unlock the residency. An `app` token can do neither, and cannot widen a locked one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock_residency: Option<bool>,
-    /// Accept a residency that no current relay satisfies; with the scope `all`, fewer than three relays or no edge.
+    /// Accept a residency that stops running classes, or whose countries lack nodes: three relays and an edge, or with the
+    /// scope `media` one relay.
     #[serde(default)]
     pub force: bool,
 }

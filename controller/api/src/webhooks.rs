@@ -34,6 +34,9 @@ pub struct Webhook {
     /// It has responded with 410 Gone, and gets no events until it is enabled.
     #[serde(default)]
     pub disabled: bool,
+    /// The number of events that it has not accepted within a day, which are kept for a redelivery. Only in the list.
+    #[serde(default)]
+    pub undelivered: u64,
     /// The ID of the key that signs its events, if those are in LiveKit's format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub livekit_key: Option<String>,
@@ -75,4 +78,19 @@ pub struct RedeliveryRequest {
     pub event: String,
     /// Its room. Required unless the event is among the webhook's recent deliveries.
     pub room: Option<String>,
+}
+
+/// The events of one room that a webhook has not accepted within a day.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct UndeliveredEvents {
+    /// The room.
+    pub room: String,
+    /// Their number.
+    pub events: u64,
+    /// When the retries of the last one ended, Unix ms.
+    pub failed_ms: u64,
+    /// Until when they are kept, Unix ms.
+    pub expires_ms: u64,
+    /// Their redelivery is requested, and not finished yet.
+    pub redelivering: bool,
 }

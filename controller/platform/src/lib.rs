@@ -1,7 +1,7 @@
 //! What a platform runs its business on. [`Services`] exist while this controller leads, and each holds the collections
 //! of its own resources.
 //!
-//! * [`tenants`], [`api_tokens`], [`keys`], [`stream_keys`], [`enrolment`]: who may do what.
+//! * [`tenants`], [`api_tokens`], [`keys`], [`stream_keys`], [`auth_webhooks`], [`enrolment`]: who may do what.
 //! * `tenant_defaults`: gives tenants the default settings.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`participants`]: counts them; [`cdns`].
 //! * [`actions`]: records what edges have decided without a controller.
@@ -20,6 +20,7 @@
 pub mod actions;
 pub mod agents;
 pub mod api_tokens;
+pub mod auth_webhooks;
 pub mod backbone;
 pub mod capacity;
 pub mod cdns;

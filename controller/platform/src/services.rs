@@ -162,7 +162,11 @@ impl Services {
                 self.recordings.publish_rules(),
                 self.decks.expire(),
                 jobs.run(),
-                webhooks::dispatch([self.logs.deliveries(), jobs.deliveries()]),
+                webhooks::dispatch([
+                    self.logs.deliveries(),
+                    self.logs.redeliveries(),
+                    jobs.deliveries()
+                ]),
             );
         })
     }

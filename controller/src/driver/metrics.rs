@@ -94,7 +94,7 @@ pub fn describe() {
     describe_counter!(
         "longspan_webhook_events_total",
         Unit::Count,
-        "Room events for webhooks, by result: delivered, retried or dropped."
+        "Room events for webhooks, by result: delivered, retried, kept (for a redelivery) or dropped."
     );
     describe_gauge!(
         "longspan_route_epoch",

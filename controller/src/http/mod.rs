@@ -5,6 +5,7 @@
 
 mod audit;
 mod auth;
+mod auth_webhooks;
 mod author;
 mod capacity;
 mod cdns;
@@ -304,6 +305,8 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             webhooks::test_webhook => ADMINISTER_TENANT,
             webhooks::list_webhook_deliveries => ADMINISTER_TENANT,
             webhooks::redeliver_event => ADMINISTER_TENANT,
+            webhooks::list_undelivered_events => ADMINISTER_TENANT,
+            webhooks::redeliver_undelivered_events => ADMINISTER_TENANT,
             room_events::list_room_events => READ_ROOM,
             room_events::get_attendance => READ_ROOM,
             room_events::get_attendance_csv => READ_ROOM,
@@ -353,6 +356,9 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             cdns::remove_cdn => OPERATE_TENANT,
         ]),
         ("credentials", all![
+            auth_webhooks::list_auth_webhooks => ADMINISTER,
+            auth_webhooks::set_auth_webhook => ADMINISTER,
+            auth_webhooks::remove_auth_webhook => ADMINISTER,
             tokens::list_join_tokens => READ,
             tokens::create_join_token => ADMINISTER,
             tokens::revoke_join_token => ADMINISTER,

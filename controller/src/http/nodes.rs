@@ -105,6 +105,10 @@ async fn change(
     let impact = app
         .inspect(move |state| query::membership_impact(state, &planned))
         .await??;
+    // A stolen node must be revoked whatever that stops.
+    if action == MembershipAction::Remove && !body.dry_run {
+        query::check_impact(impact.as_ref(), body.force)?;
+    }
     let changed = !body.dry_run
         && app
             .request(|reply| Message::Membership(request, reply))

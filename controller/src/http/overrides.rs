@@ -129,16 +129,15 @@ pub async fn undrain_node(app: Call, id: Path<ScopePath>, body: Body<NodeRequest
 
 async fn node(app: &Call, node: &ScopePath, action: OverrideAction, body: NodeRequest) -> Outcome {
     let is_drain = matches!(action, Set(OverrideKind::Drain { .. }));
-    if !is_drain && (body.force || body.deadline_s.is_some()) {
-        return Err(Failure::bad("force and deadline_s only apply to drain"));
+    if !is_drain && body.deadline_s.is_some() {
+        return Err(Failure::bad("deadline_s only applies to drain"));
     }
     let target = match parsed(&node.id)? {
         Scope::Node(id) => Target::Node(id),
         Scope::Region(region) => Target::Region(region),
     };
     let author = author(app, body.reason, body.owner, body.dry_run)?;
-    let mut request = request(target, action, author, body.ttl_s)?;
-    request.force = body.force;
+    let request = request(target, action, author, body.ttl_s, body.force)?;
     submit(app, request, body.dry_run).await
 }
 
@@ -227,7 +226,7 @@ async fn link(
         return Err(Failure::bad("price only applies to the price operation"));
     }
     let author = author(app, body.reason, body.owner, body.dry_run)?;
-    let mut request = request(target, action, author, body.ttl_s)?;
+    let mut request = request(target, action, author, body.ttl_s, body.force)?;
     request.both = body.both;
     submit(app, request, body.dry_run).await
 }
@@ -252,7 +251,7 @@ pub async fn unpin_route(app: Call, Body(body): Body<PinRequest>) -> Outcome {
 async fn route(app: &Call, action: OverrideAction, body: PinRequest) -> Outcome {
     let target = Target::Pin(parsed(&body.from)?, parsed(&body.to)?);
     let author = author(app, body.reason, body.owner, body.dry_run)?;
-    let request = request(target, action, author, body.ttl_s)?;
+    let request = request(target, action, author, body.ttl_s, body.force)?;
     submit(app, request, body.dry_run).await
 }
 
@@ -272,7 +271,12 @@ fn request(
     action: OverrideAction,
     (reason, owner): (String, String),
     ttl_s: Option<f64>,
+    force: bool,
 ) -> Result<OverrideRequest, Failure> {
+    use OverrideKind::{Cordon, Drain, Pin};
+    if force && !matches!(action, Set(Cordon | Drain { .. } | Pin { .. })) {
+        return Err(Failure::bad("force only applies to cordon, drain and pin"));
+    }
     if ttl_s.is_some() && !matches!(action, Set(_)) {
         return Err(Failure::bad("ttl_s only applies when setting an override"));
     }
@@ -283,7 +287,7 @@ fn request(
         reason,
         owner,
         ttl: ttl.transpose()?,
-        force: false,
+        force,
         both: false,
     })
 }
@@ -311,6 +315,7 @@ async fn submit(app: &Call, request: OverrideRequest, dry_run: bool) -> Outcome 
     let impact = app
         .inspect_routes(move |state| query::override_impact(state, &planned))
         .await?;
+    query::check_impact(impact.as_ref(), request.force)?;
     let changed = app.request(|reply| Message::Override(request, reply));
     let changed = changed.await??;
     Ok(Json(OverrideResult::Applied(Change {

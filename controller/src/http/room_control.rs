@@ -92,14 +92,14 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         app.inspect(move |state| query::check_room_home(state, &room, &home, request.as_ref()))
             .await??;
     }
+    // The policy is only checked here: setting it may start a move of the log, which cannot be cleared meanwhile.
+    if let Some(request) = request.clone() {
+        app.inspect(move |state| query::check_policy_request(state, &request))
+            .await??;
+    }
     let services = app.services()?;
     let mut unreached = Vec::new();
     if services.prepare_class(&room, body.start_empty).await? {
-        // The policy is only checked here: setting it may start a move of the log, which cannot be cleared meanwhile.
-        if let Some(request) = request.clone() {
-            app.inspect(move |state| query::check_policy_request(state, &request))
-                .await??;
-        }
         unreached = services.clear_log(&room).await?;
     }
     if let Some(request) = request {

@@ -194,6 +194,7 @@ pub async fn set_policy(
                 .await??
         }
         false => {
+            query::check_impact(impact.as_ref(), request.force)?;
             app.request(|reply| Message::SetPolicy(request, reply))
                 .await??
         }
@@ -257,10 +258,11 @@ fn residency(countries: &[String]) -> Result<BTreeSet<Country>, Failure> {
         countries.len(),
         0..=MAX_COUNTRIES,
     )?;
-    let parse = |text: &String| {
-        let expected = "expected two capital letters (ISO 3166-1), such as CN";
-        graph::country(text)
-            .ok_or_else(|| Failure::bad(format!("invalid country {text:?}: {expected}")))
-    };
-    countries.iter().map(parse).collect()
+    countries.iter().map(|text| country(text)).collect()
+}
+
+pub(super) fn country(text: &str) -> Result<Country, Failure> {
+    let expected = "expected two capital letters (ISO 3166-1), such as CN";
+    graph::country(text)
+        .ok_or_else(|| Failure::bad(format!("invalid country {text:?}: {expected}")))
 }

@@ -140,6 +140,9 @@ async fn set(app: &Call, tenant: ids::Tenant, is_new: bool, body: TenantRequest)
         }
         None => Ok(None),
     };
+    if let (Ok(impact), Some(policy), false) = (&impact, &policy, body.dry_run) {
+        query::check_impact(impact.as_ref(), policy.force)?;
+    }
     let tenants = &app.services()?.tenants;
     let (tenant, impact) = match body.dry_run {
         true if is_new => return Err(Failure::bad("dry_run only applies to a tenant that exists")),

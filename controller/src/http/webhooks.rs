@@ -2,8 +2,8 @@
 
 use axum::Json;
 use longspan_api::{
-    PageQuery, RedeliveryRequest, TenantFilter, Webhook, WebhookDelivery, WebhookPath,
-    WebhookRequest,
+    PageQuery, RedeliveryRequest, TenantFilter, UndeliveredEvents, Webhook, WebhookDelivery,
+    WebhookPath, WebhookRequest,
 };
 
 use super::{
@@ -30,7 +30,7 @@ pub async fn list_webhooks(
 /// Create a webhook
 ///
 /// Each event of the tenant's rooms is posted to the URL as a `RoomEvent`, signed as Standard Webhooks specifies: at
-/// least once, in order per room, and with retries for a day. Only this response has the secret.
+/// least once, in order per room, and with retries for a day. What still fails is kept for a redelivery. Only this response has the secret.
 #[utoipa::path(post, path = "/webhooks", params(TenantFilter), request_body = WebhookRequest,
     responses((status = OK, body = Webhook)))]
 pub async fn create_webhook(
@@ -144,4 +144,37 @@ pub async fn redeliver_event(
         )
     })?;
     Ok(Json(webhooks.send_once(&tenant, &path.id, &event).await?))
+}
+
+/// List the rooms whose events a webhook has not accepted within a day
+///
+/// They are kept for 30 days. The key for `after` is `room`.
+#[utoipa::path(get, path = "/webhooks/{id}/undelivered", params(WebhookPath, TenantFilter, PageQuery),
+    responses((status = OK, body = Vec<UndeliveredEvents>)))]
+pub async fn list_undelivered_events(
+    app: Call,
+    path: Path<WebhookPath>,
+    Query(filter): Query<TenantFilter>,
+    paging: Paging,
+) -> Reply<Vec<UndeliveredEvents>> {
+    let tenant = app.tenant_filter(filter.tenant.as_deref())?;
+    let webhooks = &app.services()?.webhooks;
+    let rooms = webhooks.undelivered(tenant.as_ref(), &path.id).await?;
+    Ok(Json(paging.cut(rooms, |events| events.room.clone())))
+}
+
+/// Send a webhook all its undelivered events again
+///
+/// They are sent in the background, in order per room, with one attempt each. Those that fail stay undelivered.
+#[utoipa::path(post, path = "/webhooks/{id}/undelivered/redeliver", params(WebhookPath, TenantFilter),
+    responses((status = OK, body = Vec<UndeliveredEvents>)))]
+pub async fn redeliver_undelivered_events(
+    app: Call,
+    path: Path<WebhookPath>,
+    Query(filter): Query<TenantFilter>,
+) -> Reply<Vec<UndeliveredEvents>> {
+    let tenant = app.tenant_filter(filter.tenant.as_deref())?;
+    let (services, author) = (app.services()?, app.author(None, None)?);
+    let requested = (services.webhooks).redeliver_all(tenant.as_ref(), &path.id, &author);
+    Ok(Json(requested.await?))
 }

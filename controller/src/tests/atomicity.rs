@@ -108,6 +108,7 @@ fn script() -> Vec<(&'static str, Value)> {
         ("/stream-keys", north(json!({"room": "math", "stream": "teacher", "identity": "ann"})), "/stream-keys/$/revoke", json!({})),
         ("/join-tokens", north(json!({"role": "edge", "region": "ap-east-1"})), "/join-tokens/$/revoke", json!({})),
         ("/webhooks", north(json!({"url": "http://127.0.0.1:1/"})), "/webhooks/$/remove", json!({})),
+        ("/auth-webhooks", json!({"url": "http://127.0.0.1:1/"}), "/auth-webhooks/remove", json!({})),
         ("/cdns", north(json!({"url": "http://127.0.0.1:1"})), "/cdns/remove", north(json!({}))),
         ("/tariffs/internet", json!({"price": 0.1}), "/tariffs/internet/remove", json!({})),
         ("/recording-stores", store, "/recording-stores/s3/remove", json!({})),
@@ -127,6 +128,9 @@ fn script() -> Vec<(&'static str, Value)> {
     // Each is created again, for the removal of the tenant.
     for (create, body, remove, removal) in created {
         script.extend([(create, body.clone()), (remove, removal), (create, body)]);
+        if create == "/webhooks" {
+            script.push(("/webhooks/$/undelivered/redeliver", json!({})));
+        }
     }
     script.extend([
         ("/rooms/math/policy?tenant=north", why(json!({"messages": 10}))),
@@ -408,6 +412,8 @@ async fn a_change_and_its_audit_record_both_exist_or_neither_does() {
     kinds.retain(|(kind, _)| !["database", "database mark", "deck", "room action"].contains(kind));
     // Only edges cause it, in one transaction with its recording.
     kinds.retain(|(kind, _)| *kind != "recording receipt");
+    // Only a failing receiver causes it.
+    kinds.retain(|(kind, _)| *kind != "undelivered events");
     // Only an upgrade causes it, in one transaction with a tenant.
     kinds.retain(|(kind, _)| *kind != "migration of tenants");
     for (kind, is_covered) in kinds {

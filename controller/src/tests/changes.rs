@@ -329,7 +329,7 @@ async fn bad_input_is_refused_and_named() {
             &["deadline_s", "between"],
         ),
         (
-            format!("{node}/cordon"),
+            format!("{node}/uncordon"),
             with("force", true),
             400,
             &["force"],

@@ -16,6 +16,7 @@ mod recordings;
 mod sessions;
 mod stream_keys;
 mod system {
+    mod expiry;
     mod outage;
     mod takeover;
 }

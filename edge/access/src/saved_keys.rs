@@ -42,6 +42,9 @@ impl Saved {
     pub fn without_secrets(mut self) -> Saved {
         (self.keyring.keys).retain(|key| matches!(key.material, Some(Material::Jwk(_))));
         self.shared_key.clear();
+        if let Some(webhook) = &mut self.keyring.auth_webhook {
+            webhook.url.clear();
+        }
         self
     }
 
@@ -225,7 +228,6 @@ mod tests {
                 .map(key)
                 .into(),
                 superseded: vec!["old".into()],
-                has_key_sets: false,
                 ..Keyring::default()
             },
             shared_key: b"hidden too".to_vec(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use longspan_clock::{unix_ms, unix_seconds};
 use longspan_proto::{
-    control::Keyring,
+    control::{AuthWebhook, Keyring},
     ids::{Room, Stream, Tenant},
     stream_key::StreamKey,
 };
@@ -210,6 +210,24 @@ impl Verifier {
         if !left.is_zero() {
             let _ = timeout(left, sent.wait_for(Option::is_some)).await;
         }
+    }
+
+    /// The backbone's authorization webhook for this edge. Fails while the edge cannot know whether there is one.
+    pub(crate) async fn auth_webhook(&self) -> Result<Option<AuthWebhook>, Denied> {
+        let sent = || Some(self.keys.borrow().as_ref()?.auth_webhook.clone());
+        if let Some(webhook) = sent() {
+            return Ok(webhook);
+        }
+        // A file without the time of a confirmation has missed a change.
+        let saved = (self.restored.lock().as_ref())
+            .filter(|(saved, _)| saved.confirmed_ms > 0)
+            .map(|(saved, _)| saved.keyring.auth_webhook.clone());
+        let limit = saved.as_ref().map_or(RECONNECT_WAIT, |_| CONTROLLER_WAIT);
+        self.await_first_keys(limit).await;
+        if self.node.has_controller() && saved.is_none() {
+            let _ = timeout(CONTROLLER_WAIT, self.keys.clone().wait_for(Option::is_some)).await;
+        }
+        sent().or(saved).ok_or(Denied::KeysUnavailable)
     }
 
     /// Tries to get a key that this edge does not know yet.

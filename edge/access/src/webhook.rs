@@ -1,4 +1,6 @@
-//! Asks the application whether somebody may publish, play or join (`auth.webhook`), after the token was checked.
+//! Asks the application whether somebody may publish, play or join, after the token was checked.
+//!
+//! The URL is the edge's own `auth.webhook`, or else the backbone's, which comes with the keys.
 
 mod answers;
 
@@ -9,6 +11,7 @@ use http::{Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use longspan_http::{Client, Options, tls, without_query};
+use longspan_proto::control::AuthWebhook;
 use serde::Serialize;
 use tokio::{
     sync::Semaphore,
@@ -16,7 +19,7 @@ use tokio::{
 };
 
 use self::answers::Answers;
-use crate::auth::Denied;
+use crate::{Verifier, auth::Denied};
 
 /// Requests at once; further ones wait, and their time counts.
 // limit: requests at once to the authorization webhook | node: none | Further ones wait, within their timeout
@@ -46,6 +49,9 @@ pub enum ConfigError {
     /// The system trusts nobody.
     #[error("auth.webhook: {0}")]
     Authorities(String),
+    /// The edge has restarted without its secrets.
+    #[error("its URL is not among the saved secrets, so this edge needs a controller")]
+    NotSaved,
 }
 
 /// What somebody wants to do.
@@ -68,7 +74,11 @@ pub struct AuthRequest {
 }
 
 /// Calls the webhook, if one is configured.
-pub struct Webhook(ArcSwapOption<Hook>);
+pub struct Webhook {
+    own: ArcSwapOption<Hook>,
+    /// The backbone's setting as it was last used, and its hook. None: this edge cannot call that URL.
+    shared: ArcSwapOption<(AuthWebhook, Option<Hook>)>,
+}
 
 struct Hook {
     config: Config,
@@ -81,29 +91,65 @@ impl Webhook {
     /// Fails if the URL cannot be requested.
     pub fn new(config: Option<Config>) -> Result<Webhook, ConfigError> {
         let hook = config.map(Hook::new).transpose()?;
-        Ok(Webhook(ArcSwapOption::new(hook.map(Arc::new))))
+        Ok(Webhook {
+            own: ArcSwapOption::new(hook.map(Arc::new)),
+            shared: ArcSwapOption::empty(),
+        })
     }
 
-    /// Replaces the configuration. An error changes nothing.
+    /// Replaces the edge's own configuration. An error changes nothing.
     pub fn change(&self, config: Option<Config>) -> Result<(), ConfigError> {
-        if self.0.load().as_ref().map(|hook| &hook.config) == config.as_ref() {
+        if self.own.load().as_ref().map(|hook| &hook.config) == config.as_ref() {
             return Ok(());
         }
         let hook = config.map(Hook::new).transpose()?;
-        self.0.store(hook.map(Arc::new));
+        self.own.store(hook.map(Arc::new));
         Ok(())
     }
 
     /// Whether the application allows it.
-    pub async fn check(&self, auth_request: impl FnOnce() -> AuthRequest) -> Result<(), Denied> {
-        match self.0.load_full() {
-            Some(hook) => Box::pin(hook.check(auth_request())).await,
-            None => Ok(()),
+    pub async fn check(
+        &self,
+        verifier: &Verifier,
+        auth_request: impl FnOnce() -> AuthRequest,
+    ) -> Result<(), Denied> {
+        if let Some(hook) = self.own.load_full() {
+            return Box::pin(hook.check(auth_request())).await;
         }
+        let Some(setting) = verifier.auth_webhook().await? else {
+            return Ok(());
+        };
+        match &*self.shared_hook(setting) {
+            (_, Some(hook)) => Box::pin(hook.check(auth_request())).await,
+            (setting, None) if setting.allow_unanswered => Ok(()),
+            (_, None) => Err(Denied::Unanswered),
+        }
+    }
+
+    /// The hook keeps its connections and cached answers for as long as the setting is the same.
+    fn shared_hook(&self, setting: AuthWebhook) -> Arc<(AuthWebhook, Option<Hook>)> {
+        if let Some(same) = self.shared.load_full().filter(|last| last.0 == setting) {
+            return same;
+        }
+        let hook = Hook::of_backbone(&setting).inspect_err(
+            |why| tracing::error!(%why, "cannot call the backbone's authorization webhook"),
+        );
+        let shared = Arc::new((setting, hook.ok()));
+        self.shared.store(Some(shared.clone()));
+        shared
     }
 }
 
 impl Hook {
+    fn of_backbone(setting: &AuthWebhook) -> Result<Hook, ConfigError> {
+        Hook::new(Config {
+            // A controller has checked the URL, so only one that was not saved is invalid.
+            url: setting.url.parse().map_err(|_| ConfigError::NotSaved)?,
+            timeout: Duration::from_millis(setting.timeout_ms.into()),
+            allow_unanswered: setting.allow_unanswered,
+        })
+    }
+
     fn new(config: Config) -> Result<Hook, ConfigError> {
         let is_https = match (config.url.scheme_str(), config.url.host()) {
             (Some("https"), Some(_)) => true,
@@ -165,9 +211,9 @@ impl Hook {
             // Usually `http://` for `https://`, or a login page. `allow_unanswered` must not admit everybody.
             status if status.is_redirection() => {
                 tracing::error!(url = %without_query(&self.config.url.to_string()), %status,
-                    "the webhook redirects, so everybody is denied; set auth.webhook to the final URL");
+                    "the webhook redirects, so everybody is denied; set the authorization webhook to the final URL");
                 let why = format!(
-                    "it responded with {status}, a redirect: auth.webhook is misconfigured"
+                    "it responded with {status}, a redirect: the authorization webhook is misconfigured"
                 );
                 Ok(Err(Denied::Refused(why)))
             }

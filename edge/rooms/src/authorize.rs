@@ -151,7 +151,7 @@ impl Rooms {
             room.check_residency()?;
         }
         self.webhook
-            .check(|| auth_request(&permit, credential.address))
+            .check(&self.verifier, || auth_request(&permit, credential.address))
             .await?;
         if attends {
             self.check_name(&permit).await?;
@@ -173,7 +173,7 @@ impl Rooms {
         permit.verifier.clone_from(&session.verifier);
         if let Some(address) = permit.address {
             self.webhook
-                .check(|| auth_request(&permit, address))
+                .check(&self.verifier, || auth_request(&permit, address))
                 .await?;
         }
         self.check_control(&mut permit, true)?;

@@ -13,6 +13,7 @@ use axum::{
     routing::post,
 };
 use longspan_edge::webhook;
+use longspan_proto::control::{AuthWebhook, Keyring, to_node::Message};
 use longspan_tests::TIMEOUT;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -68,6 +69,18 @@ impl Application {
         }
     }
 
+    /// The message that makes it the backbone's webhook.
+    pub fn keyring(&self) -> Message {
+        Message::Keyring(Keyring {
+            auth_webhook: Some(AuthWebhook {
+                url: self.url.clone(),
+                timeout_ms: TIMEOUT.as_millis() as u32,
+                allow_unanswered: false,
+            }),
+            ..Keyring::default()
+        })
+    }
+
     pub fn asked(&self) -> Vec<Value> {
         self.asked.lock().unwrap().clone()
     }
@@ -78,6 +91,20 @@ async fn visit(edge: &Backbone, identity: &str) -> (u16, Value) {
     let token = token(identity, json!({}));
     let answer = get(edge, &format!("/rooms/math?token={token}")).await;
     (answer.status, answer.json()["error"].clone())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backbones_webhook_is_called_unless_the_edge_has_its_own() {
+    let (shared, own) = (Application::start().await, Application::start().await);
+    let edge = Backbone::on(super::backbone::node_config(), |_| {}).await;
+    edge.controller.send(shared.keyring());
+    assert_eq!(visit(&edge, "ben").await, (403, json!("webhook_denied")));
+    for _ in 0..2 {
+        assert_eq!(visit(&edge, "anna").await, (200, Value::Null));
+    }
+    edge.change_webhook(own.config());
+    assert_eq!(visit(&edge, "carl").await, (200, Value::Null));
+    assert_eq!((shared.asked().len(), own.asked().len()), (2, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
+    application::Application,
     backbone::{Backbone, node_config},
     client::{SECRET, claims, sign, token},
     stream_keys::KEY,
@@ -254,6 +255,45 @@ async fn a_restarted_edge_uses_its_saved_keys_while_they_are_valid() {
                 Ok(Some("anna".into()))
             );
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_edge_calls_the_saved_webhook_or_admits_nobody() {
+    let (application, data) = (Application::start().await, tempfile::tempdir().unwrap());
+    let start = async |data: &Path, secrets_in_memory| {
+        let mut node = node_config();
+        node.data_dir = Some(data.into());
+        Backbone::on(node, |config| {
+            config.auth.secrets_in_memory = secrets_in_memory
+        })
+        .await
+    };
+    let first = start(data.path(), false).await;
+    first.controller.send(application.keyring());
+    first.controller.send(snapshot(DAY_MS, Vec::new()));
+    let files = ["snapshot.bin", "keyring", "keyring.key"];
+    eventually("the files", async || {
+        files.iter().all(|name| data.path().join(name).exists())
+    })
+    .await;
+    let saved = std::fs::read(data.path().join("keyring")).unwrap();
+    assert!(!String::from_utf8_lossy(&saved).contains("/longspan"));
+
+    // The key of the token is in the edge's own file.
+    for (files, secrets_in_memory, refusal) in [
+        (&files[..], false, "webhook_denied"),
+        (&files[..], true, "webhook_unanswered"),
+        (&files[..1], false, "unavailable"),
+    ] {
+        let copy = tempfile::tempdir().unwrap();
+        for name in files {
+            std::fs::copy(data.path().join(name), copy.path().join(name)).unwrap();
+        }
+        let edge = start(copy.path(), secrets_in_memory).await;
+        edge.cut_off().await;
+        edge.assert_refuses(&token("ben", json!({})), None, refusal)
+            .await;
     }
 }
 

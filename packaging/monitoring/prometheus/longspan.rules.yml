@@ -312,12 +312,12 @@ groups:
       # This series and that of OTLP begin with the first loss, which `increase` does not see.
       - alert: LongspanWebhookEventsDropped
         expr: >-
-          increase(longspan_webhook_events_total{result="dropped"}[15m]) > 0
-          or longspan_webhook_events_total{result="dropped"} > 0 unless last_over_time(longspan_webhook_events_total[1h] offset 15m)
+          increase(longspan_webhook_events_total{result=~"kept|dropped"}[15m]) > 0
+          or longspan_webhook_events_total{result=~"kept|dropped"} > 0 unless last_over_time(longspan_webhook_events_total[1h] offset 15m)
         labels: { severity: warning }
         annotations:
           summary: A webhook has missed events
-          description: Run `longspan webhook ls`. It has failed for a day or responded with 410 Gone, or a room's events overflowed.
+          description: Run `longspan webhook ls`. Events that have failed for a day can be redelivered. Those after a 410 Gone or an overflow are dropped.
           runbook: docs/operator/troubleshooting.md#a-webhook-fails
 
       - alert: LongspanRecordsLost

@@ -605,7 +605,7 @@ impl Replica {
             })
             .collect();
         let journals = member.state_machine().journals();
-        let expired = journals.filter(|(_, journal)| journal.has_expired(unix_ms()));
+        let expired = journals.filter(|(_, journal)| journal.is_due(unix_ms()));
         let expire = |room| Command::journal(room, Change::Expire(Default::default()));
         let expired: Vec<Command> = expired.map(|(room, _)| expire(room.clone())).collect();
         // A room that has had calls but no message has no log, whose removal would end its tracks.

@@ -49,6 +49,7 @@ impl Journal {
             cursors: cursors.map(|it| (it.webhook, it.seq)).collect(),
             started_ms: status.started_ms,
             changed_ms: status.changed_ms,
+            kept_until_ms: status.kept_until_ms,
             erased_ms: stored.erased_ms,
             backlog: Backlog::restore(status.backlog, stored.waiting),
             event_bytes: stored.events.iter().map(event_cost).sum(),

@@ -36,6 +36,8 @@ use crate::Refusal;
 pub const EDGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The journal of an empty room is removed this long after its last event: a day of retries, and a day to catch up.
 pub const RETENTION: Duration = Duration::from_secs(48 * 3_600);
+/// The same while webhooks wait for its events, as they do without a controller.
+const PENDING_RETENTION: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// The memory of a room's events. The oldest are removed first, delivered or not.
 // limit: bytes of a room's events | room | The oldest are removed, delivered or not, which leaves a gap in `seq`
@@ -63,6 +65,8 @@ pub struct Journal {
     started_ms: u64,
     /// The log's time at the last event.
     changed_ms: u64,
+    /// It does not expire before this time, because a webhook has not accepted some of its events.
+    kept_until_ms: u64,
     events: VecDeque<RoomEvent>,
     event_bytes: usize,
     attendees: BTreeMap<Subject, Attendee>,
@@ -131,6 +135,7 @@ impl Journal {
                 *cursor = seq.min(self.last_seq).max(*cursor);
                 self.cursors.retain(|_, seq| *seq > self.settled);
             }
+            Change::KeepUntilMs(until_ms) => self.kept_until_ms = self.kept_until_ms.max(until_ms),
             // The state machine removes the journal.
             Change::Expire(_) | Change::Evict(_) => {}
         }
@@ -401,17 +406,24 @@ impl Journal {
             || (self.started_ms > 0 && self.is_empty())
     }
 
-    /// Whether it is to be removed at this time.
+    /// Whether the leader proposes its removal. Only the leader waits for webhooks, so that members of all releases agree.
+    pub fn is_due(&self, now_ms: u64) -> bool {
+        let age = Duration::from_millis(now_ms.saturating_sub(self.changed_ms));
+        self.has_expired(now_ms) && (self.settled >= self.last_seq || age >= PENDING_RETENTION)
+    }
+
+    /// Whether it may be removed at this time.
     pub fn has_expired(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.changed_ms) >= RETENTION.as_millis() as u64
+            && now_ms >= self.kept_until_ms
             && self.edges().next().is_none()
     }
 
     /// The journal with the lowest rank is removed when its group's are too large: the oldest of those that are
-    /// finished, else the largest.
+    /// finished, else the largest. One that is kept for a redelivery counts as newer than all other finished ones.
     pub(crate) fn rank(&self) -> (bool, u64) {
         match self.is_finished() {
-            true => (false, self.changed_ms),
+            true => (false, self.changed_ms.max(self.kept_until_ms)),
             false => (true, u64::MAX - self.cost() as u64),
         }
     }
@@ -445,6 +457,7 @@ impl Journal {
             changed_ms: self.changed_ms,
             is_empty: self.is_empty(),
             class_seq: 0,
+            kept_until_ms: self.kept_until_ms,
             backlog: self.backlog.status,
         }
     }

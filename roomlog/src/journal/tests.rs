@@ -374,6 +374,43 @@ fn a_journal_is_bounded_and_expires() {
 }
 
 #[test]
+fn a_journal_waits_for_its_webhooks_beyond_its_retention() {
+    let (mut group, mut edge) = (Group::new(), reporter(1));
+    group.report(
+        &mut edge,
+        [false, true].map(|ends| event("anna", ends, 100)),
+    );
+    let [soon, late] =
+        [RETENTION, PENDING_RETENTION].map(|time| group.now_ms + time.as_millis() as u64);
+    assert!(!group.journal().is_due(soon) && group.journal().is_due(late));
+    let (webhook, seq) = (String::new(), group.journal().last_seq);
+    group.change(Change::Delivered(WebhookCursor { webhook, seq }));
+    assert!(group.journal().is_due(soon));
+}
+
+#[test]
+fn a_journal_is_kept_for_a_redelivery() {
+    let (mut group, mut edge) = (Group::new(), reporter(1));
+    group.report(
+        &mut edge,
+        [false, true].map(|ends| event("anna", ends, 100)),
+    );
+    let until_ms = group.now_ms + 10 * RETENTION.as_millis() as u64;
+    for ms in [until_ms, until_ms - 5] {
+        group.change(Change::KeepUntilMs(ms));
+    }
+    let mut encoded = bytes::BytesMut::new();
+    group.journal().encode(&room(), &mut encoded);
+    let decoded = Journal::decode(&mut longspan_proto::wire::Reader::new(encoded.freeze()));
+    assert_eq!(decoded.unwrap().kept_until_ms, until_ms);
+    for (now_ms, is_kept) in [(until_ms - 1, true), (until_ms, false)] {
+        group.now_ms = now_ms;
+        group.change(Change::Expire(Default::default()));
+        assert_eq!(group.machine.journal(&room()).is_some(), is_kept);
+    }
+}
+
+#[test]
 fn journals_only_append_to_the_formats_of_the_release_before() {
     let (mut group, mut edge) = (Group::new(), reporter(1));
     edge.push(event("anna", false, 100));

@@ -118,7 +118,7 @@ test("applications", async (t) => {
     const events = [];
     const receiver = createServer(async (request, response) => response.end(String(events.push(JSON.parse(await text(request))))));
     world.longspan("webhook", "create", await listen(t, receiver), "--tenant", "school", "--livekit-key", world.key.id);
-    world.longspan("room", "create", "law", "--tenant", "school", "--residency", "HK", "--metadata", "term 1");
+    world.longspan("room", "create", "law", "--tenant", "school", "--residency", "HK", "--residency-scope", "media", "--metadata", "term 1");
     await world.join(t, "anna", hk, world.token("law", "anna"));
     await world.join(t, "ben", hk, world.token("law", "ben"));
     await world.python("anna.publish()");

@@ -229,6 +229,8 @@ struct State {
     generation: u64,
     revision: u64,
     withholds_rooms: bool,
+    /// The last one that the test has sent.
+    keyring: control::Keyring,
     control: Option<RoomControl>,
     /// While claims fail: how many did.
     failed_claims: Option<usize>,
@@ -275,6 +277,9 @@ impl State {
     }
 
     fn send(&mut self, message: to_node::Message) {
+        if let to_node::Message::Keyring(keyring) = &message {
+            self.keyring.clone_from(keyring);
+        }
         let message = ToNode {
             message: Some(message),
         };

@@ -64,6 +64,7 @@ impl Session {
 
     /// Responds to the node until the session ends.
     pub(super) async fn serve(mut self) {
+        let mut has_watched = false;
         while let Some(message) = self.next().await {
             let mut state = self.state.lock();
             match message {
@@ -71,7 +72,14 @@ impl Session {
                     state.sessions.push(self.sender.clone());
                     state.welcome(join.node);
                 }
-                Message::WatchRoom(watch) => state.send_room(&watch.room),
+                Message::WatchRoom(watch) => {
+                    // An edge admits nobody before it has a keyring. Until now it could use a saved one.
+                    if !std::mem::replace(&mut has_watched, true) {
+                        let keyring = state.keyring.clone();
+                        state.send(to_node::Message::Keyring(keyring));
+                    }
+                    state.send_room(&watch.room);
+                }
                 _ => {}
             }
         }

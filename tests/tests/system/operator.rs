@@ -108,6 +108,8 @@ async fn costs_add_up_and_changes_are_told_with_their_values() {
             "--detach",
             "--reason",
             "law",
+            "--residency-scope",
+            "media",
             "--residency",
             countries,
         ];

@@ -16,7 +16,7 @@ use crate::kit::{
 /// Keeps a member below its rate limit.
 const PACE: Duration = Duration::from_millis(50);
 
-fn publish(backbone: &Backbone, region: &str, room: &str) -> Publisher {
+pub(super) fn publish(backbone: &Backbone, region: &str, room: &str) -> Publisher {
     Publisher::start(
         &format!("{}/live/{room}/teacher", backbone.region(region).rtmp),
         0,
@@ -27,13 +27,13 @@ fn flv_url(backbone: &Backbone, region: &str, room: &str) -> String {
     format!("{}/live/{room}/teacher.flv", backbone.region(region).http)
 }
 
-async fn view(backbone: &Backbone, region: &str, room: &str) -> Recording {
+pub(super) async fn view(backbone: &Backbone, region: &str, room: &str) -> Recording {
     let url = flv_url(backbone, region, room);
     let viewer = Viewer::once_live(&url);
     viewer.await.record()
 }
 
-async fn continues(viewer: &Recording) {
+pub(super) async fn continues(viewer: &Recording) {
     let before = viewer.pictures().len();
     eventually("video", async || viewer.pictures().len() > before + 60).await;
 }
@@ -59,7 +59,10 @@ async fn a_lesson_goes_around_a_country_that_it_may_not_cross() {
     goes(&["cn-shanghai", "hk", "sg"]).await;
 
     let policy = ["room", "policy", "class", "--reason", "the law", "--detach"];
-    let set = |countries: &str| backbone.run(&[&policy[..], &["--residency", countries]].concat());
+    let set = |countries: &str| {
+        let residency = ["--residency", countries, "--residency-scope", "media"];
+        backbone.run(&[&policy[..], &residency].concat())
+    };
     let (code, told, errors) = set("CN,SG");
     assert_eq!(code, 0, "{errors}");
     assert!(told.contains("interactive, within CN, SG"), "{told}");
@@ -128,7 +131,7 @@ async fn the_scope_all_takes_a_running_class_out_of_a_country_and_the_audit_show
             "--deadline",
             "60s",
         ];
-        let residency = ["--residency", "CN,SG", "--residency-scope", "all"];
+        let residency = ["--residency", "CN,SG"];
         backbone.run(&[&policy[..], &residency, more].concat())
     };
     let (code, _, errors) = confine("exam", &[]);
@@ -249,7 +252,7 @@ mod soak {
         let _publisher = publish(&backbone, "hk", "class");
         let viewer = view(&backbone, "sg", "class").await;
         continues(&viewer).await;
-        let wrong = "room policy class --residency JP --force --detach";
+        let wrong = "room policy class --residency JP --residency-scope media --force --detach";
         eventually("the controller knows the viewer", async || {
             run(&format!("{wrong} --dry-run"))
                 .2

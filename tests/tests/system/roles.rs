@@ -52,6 +52,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (ADMINISTER_TENANT, "create_key set_key revoke_key create_stream_key revoke_stream_key"),
     (ADMINISTER_TENANT, "list_webhooks create_webhook remove_webhook"),
     (ADMINISTER_TENANT, "enable_webhook test_webhook list_webhook_deliveries redeliver_event"),
+    (ADMINISTER_TENANT, "list_undelivered_events redeliver_undelivered_events"),
+    (ADMINISTER, "list_auth_webhooks set_auth_webhook remove_auth_webhook"),
     (MODERATE, "start_recording stop_recording"),
     (READ_TENANT, "list_recordings get_recording list_recording_policies"),
     (OPERATE_TENANT, "link_recording verify_recording export_recording remove_recording set_recording_policy"),
@@ -89,7 +91,15 @@ const OBJECTS: &[(&str, &str)] = &[
 ];
 
 /// Optional fields that requests have, where the operation knows them.
-const OPTIONAL: [&str; 6] = ["url", "tenant", "closed_for_s", "age_s", "audio", "keep_s"];
+const OPTIONAL: [&str; 7] = [
+    "url",
+    "tenant",
+    "closed_for_s",
+    "age_s",
+    "audio",
+    "keep_s",
+    "timeout_s",
+];
 
 /// The value of a parameter or field. Nodes do not exist, so that allowed requests leave the backbone intact.
 fn value(name: &str) -> Value {
@@ -99,6 +109,8 @@ fn value(name: &str) -> Value {
         "role" => "viewer".into(),
         "group" => "9.9".into(),
         "closed_for_s" | "keep_s" => 0.into(),
+        // It is invalid, because an authorization webhook that nobody serves would lock the users out.
+        "timeout_s" => 0.into(),
         "ttl_s" | "age_s" => 60.into(),
         "audio" | "server_api" => true.into(),
         // Nothing listens there.

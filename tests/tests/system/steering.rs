@@ -180,7 +180,7 @@ async fn a_redirect_leads_to_the_users_edge_and_allows_what_the_token_does() {
     .await;
     assert!(Viewer::open(&moved).await.is_ok(), "{moved}");
 
-    let policy = |country: &str| json!({ "residency": [country], "reason": "test" });
+    let policy = |country: &str| json!({ "residency": [country], "residency_scope": "media", "force": true, "reason": "test" });
     Api::admin(&backbone)
         .post("/rooms/lesson/policy", policy("JP"))
         .await;

@@ -70,6 +70,7 @@ export interface Preview {
   paths?: PathChange[]; stay?: PathChange[]; streams?: StreamChange[] | string[]; more_streams?: number;
   edges?: string[]; groups?: unknown[]; warnings?: string[];
   takers?: string[]; members?: number; viewers?: number; publishers?: number; refused?: string | null;
+  impact?: { warning: string };
 }
 
 export interface MissingRecords { node: string; reason: string }

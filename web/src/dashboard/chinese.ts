@@ -80,7 +80,7 @@ export const chinese: Record<Key, string> = {
   reason: "原因", reasonHint: "将记入审计日志", owner: "你的名字", duration: "持续时间", direction: "方向",
   bothDirections: "双向", add: "附加开销", deadline: "排空期限",
   minutes: "{0} 分钟", hours: "{0} 小时", cancel: "取消", done: "完成。{0}", unchanged: "无需更改。",
-  refused: "请求失败：{0}", half: "仅更新了一个方向，另一个方向失败：{0}", force: "强制排空，即使没有其他边缘节点可接入这些用户",
+  refused: "请求失败：{0}", half: "仅更新了一个方向，另一个方向失败：{0}", force: "强制执行，即使用户的连接会中断",
   preview: "影响范围", looking: "正在计算影响范围…", noPreview: "无法预览：{0}",
   "moves.nothing": "没有流或路径受到影响。", "moves.streams": "切换路径的流：{0}",
   "moves.lost": "无法到达某个边缘节点的流：{0}", "moves.paths": "变更的路径：{0}",

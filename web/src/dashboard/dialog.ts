@@ -61,7 +61,7 @@ export class RequestDialog {
     const answers = await Promise.all(steps.map(({ path, body }) => api.post<Preview>(path, { ...body, dry_run: true })))
       .catch((error: ApiError) => error);
     if (asked !== this.asked) return;
-    if (Array.isArray(answers)) return update(into, moves(answers));
+    if (Array.isArray(answers)) return update(into, [...moves(answers), ...objections(answers)]);
     if (answers.status !== 403) return update(into, [t("noPreview", answers.message)]);
     update(into, [h("p", { class: "state bad" }, t("cannotChange"))]);
     this.dialog.querySelector<HTMLButtonElement>(".confirm")!.disabled = true;
@@ -83,6 +83,8 @@ export class RequestDialog {
       this.done(isChanged ? t("done", `${request.verb}: ${request.target}`) : t("unchanged"));
     } catch (error) {
       problem.textContent = t(isChanged ? "half" : "refused", (error as Error).message);
+      // A class may have begun since the preview, or only the second direction of a link may stop one.
+      if ((error as ApiError).status === 409) void this.preview(api, request.steps(choices(form)), form.querySelector<HTMLElement>(".preview")!);
     } finally {
       confirm.disabled = false;
     }
@@ -123,13 +125,21 @@ export function moves(answers: Preview[]): Child[] {
   ];
 }
 
-function ofEdge({ members = 0, viewers = 0, takers = [], streams = [], refused }: Preview): Child[] {
+function ofEdge({ members = 0, viewers = 0, takers = [], streams = [] }: Preview): Child[] {
   return [
     h("ul", {},
       h("li", {}, t("moves.members", members, takers.slice(0, 3).join(", ") || "–")), viewers > 0 && h("li", {}, t("moves.viewers", viewers)),
       streams.length > 0 && h("li", {}, t("moves.publishers", (streams as string[]).join(", ")))),
-    refused ? h("p", { class: "state bad" }, t("moves.refused", refused)) : null,
-    refused ? h("label", { class: "check" }, h("input", { type: "checkbox", name: "force" }), t("force")) : null,
+  ];
+}
+
+/** Why the request would be refused, and the box that forces it. */
+function objections(answers: Preview[]): Child[] {
+  const reasons = new Set(answers.flatMap(({ refused, impact }) => [refused, impact?.warning]).filter((reason) => typeof reason === "string"));
+  if (reasons.size === 0) return [];
+  return [
+    ...[...reasons].map((reason) => h("p", { class: "state bad" }, t("moves.refused", reason))),
+    h("label", { class: "check" }, h("input", { type: "checkbox", name: "force" }), t("force")),
   ];
 }
 

@@ -78,7 +78,7 @@ export const english = {
   reason: "Reason", reasonHint: "Recorded in the audit log", owner: "Your name", duration: "Duration", direction: "Direction",
   bothDirections: "both directions", add: "Added cost", deadline: "Drain deadline",
   minutes: "{0} min", hours: "{0} h", cancel: "Cancel", done: "Done. {0}", unchanged: "No changes were needed.",
-  refused: "Request failed: {0}", half: "Only one direction was updated. The other failed: {0}", force: "Force the drain, even though no other edge can accept these users",
+  refused: "Request failed: {0}", half: "Only one direction was updated. The other failed: {0}", force: "Force it, even though users lose their connection",
   preview: "Impact", looking: "Calculating impact…", noPreview: "Preview unavailable: {0}",
   "moves.nothing": "No streams or paths are affected.", "moves.streams": "Streams rerouted: {0}",
   "moves.lost": "Streams that lose their path to an edge: {0}", "moves.paths": "Paths changed: {0}",

@@ -23,12 +23,12 @@ export interface Request {
   steps(choices: Choices): Step[];
 }
 
-const ttl = ({ ttl_s }: Choices) => (ttl_s === null ? {} : { ttl_s });
+const options = ({ ttl_s, force }: Choices) => ({ ...(ttl_s !== null && { ttl_s }), ...(force && { force }) });
 
 export function forNode(action: "cordon" | "drain", { id, role }: KnownNode): Request {
   const steps = (choices: Choices) => {
-    const drain = action === "drain" ? { deadline_s: choices.deadline_s, ...(choices.force && { force: true }) } : {};
-    return [{ path: ["nodes", id, action], body: { ...drain, ...ttl(choices) } }];
+    const drain = action === "drain" ? { deadline_s: choices.deadline_s } : {};
+    return [{ path: ["nodes", id, action], body: { ...drain, ...options(choices) } }];
   };
   return {
     verb: t(`do.${action}`), target: id, about: t(`about.${action}.${role}`, id), steps,
@@ -40,7 +40,7 @@ export function forLink(action: "cordon" | "cost", { a, b }: Pair): Request {
   const steps = (choices: Choices) => {
     const directions = [[a, b], [b, a]].filter(([from]) => choices.from === null || choices.from === from);
     const cost = action === "cost" ? { added_ms: choices.add_ms } : {};
-    return directions.map((ends) => ({ path: ["links", ...ends, action], body: { ...cost, ...ttl(choices) } }));
+    return directions.map((ends) => ({ path: ["links", ...ends, action], body: { ...cost, ...options(choices) } }));
   };
   const name = linkName(a, b);
   return {

@@ -13,11 +13,11 @@
 - name: Find the leader
   ansible.builtin.import_tasks: leader.yml
 
-# It ends with an error while somebody still publishes there. Run this again later.
+# It ends with an error while somebody still publishes there, or if it would stop a class. Run this again later.
 - name: Drain the node
   when: longspan_shown.stdout | default('') != '' and longspan_role != 'controller'
   ansible.builtin.command:
-    argv: [longspan, node, drain, "{{ longspan_values['node.id'] }}", --reason, remove.yml]
+    argv: "{{ ['longspan', 'node', 'drain', longspan_values['node.id'], '--reason', 'remove.yml'] + (['--force'] if longspan_force | bool else []) }}"
   delegate_to: "{{ longspan_leader }}"
   changed_when: true
 

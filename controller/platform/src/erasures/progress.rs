@@ -144,11 +144,12 @@ impl Services {
         let at_groups = at_groups.map(|attempt| self.erase_logs(attempt, &targets, &[false, true]));
         join_all(Vec::from_iter(at_groups)).await;
 
-        for attempt in attempts
+        let at_webhooks = attempts
             .iter()
-            .filter(|attempt| attempt.erasure.awaits_groups())
-        {
+            .filter(|attempt| attempt.erasure.awaits_groups());
+        for attempt in Vec::from_iter(at_webhooks) {
             let erasure = attempt.erasure.scope.message();
+            self.webhooks.erase_undelivered(&erasure).await?;
             (self.webhooks).erase(erasure, attempt.may_have_changed_journals());
         }
 

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     Error, classes,
-    webhooks::{Delivery, Source, count, payload},
+    webhooks::{Delivery, KEPT_MS, Sent, Source, count, payload},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -282,9 +282,12 @@ impl RoomLogs {
                     count("dropped", lost);
                 }
                 after = event.seq;
-                self.webhooks
-                    .send(&room, &webhook, &payload(&room, event))
-                    .await?;
+                let event = payload(&room, event);
+                if self.webhooks.send(&room, &webhook, &event).await? == Sent::Failed {
+                    let keep = Change::KeepUntilMs(unix_ms() + KEPT_MS);
+                    self.change_journal(group, &room, keep).await?;
+                    self.webhooks.keep(&room, &webhook, &event).await?;
+                }
             }
             // A recovered group skips numbers.
             if !reply.has_more {

@@ -1,10 +1,12 @@
 //! Rooms' events and attendance. They are in the rooms' journals (`roomlog::journal`), where the leader reads them.
 //!
 //! * `delivery`: offers them to webhooks, and ends the journals of empty rooms.
+//! * `redelivery`: sends a webhook what it has not accepted within a day.
 //! * `ending`: when a class ends, and when the events of an outage are merged.
 
 mod delivery;
 mod ending;
+mod redelivery;
 
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ use crate::{
     Error,
     context::Context,
     vault::Cipher,
-    webhooks::{Delivery, Source, Webhooks},
+    webhooks::{Delivery, Sent, Source, Webhooks},
 };
 
 /// The [index](Resource::indexes) of the resources that have steps, jobs or events left.
@@ -304,7 +304,8 @@ async fn deliver<F: Feature>(
         };
         match webhooks.send(&room, &webhook, &event).await {
             // A webhook that was removed needs no events.
-            Ok(()) | Err(Error::NotFound(_)) => {}
+            Ok(Sent::Done) | Err(Error::NotFound(_)) => {}
+            Ok(Sent::Failed) => webhooks.keep(&room, &webhook, &event).await?,
             Err(why) => return Err(why),
         }
         let noted = cx.change(|tx| match feature.collection().get(tx, &id)? {

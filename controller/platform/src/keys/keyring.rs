@@ -44,6 +44,7 @@ impl Stored {
             unbound: unbound.collect(),
             file: self.file()?,
             chosen: self.scopes.iter().map(|scope| scope.id.clone()).collect(),
+            ..Keys::default()
         })
     }
 
@@ -126,13 +127,16 @@ impl SigningKeys {
             .await?
             .map(|stored| stored.for_edges())
             .transpose()?;
-        let keys = backbone::Request::UserKeys(keys.unwrap_or_default());
+        let keys = backbone::Request::UserKeys(Keys {
+            auth_webhooks: self.auth_webhooks.for_edges().await?,
+            ..keys.unwrap_or_default()
+        });
         self.cx.backbone.send(keys).await;
         Ok(())
     }
 
     /// Publishes the keys, and waits until all edges have them.
-    pub(crate) async fn distribute(&self) -> Result<Applied, Error> {
+    pub async fn distribute(&self) -> Result<Applied, Error> {
         self.publish().await?;
         let (backbone, confirm) = (&self.cx.backbone, Request::Confirm(Confirm::default()));
         Ok(backbone
@@ -147,6 +151,7 @@ impl SigningKeys {
         loop {
             let (mut keys, mut files) = (self.keys.changes(), self.files.changes());
             let mut scopes = self.scopes.changes();
+            let mut auth_webhooks = self.auth_webhooks.changes();
             let result = async { self.publish().await.and(self.supersede_files().await) };
             match result.await {
                 Ok(()) => {
@@ -156,6 +161,7 @@ impl SigningKeys {
                         _ = keys.changed() => {}
                         _ = files.changed() => {}
                         _ = scopes.changed() => {}
+                        _ = auth_webhooks.changed() => {}
                     }
                 }
                 Err(why) => {

@@ -32,6 +32,7 @@ pub(crate) use self::secret::Secrets;
 use self::{binding::Scope, files::KeyFile, public::PublicKey};
 use crate::{
     Error,
+    auth_webhooks::AuthWebhooks,
     context::Context,
     outbound::without_query,
     secrets::{hashed, random},
@@ -49,6 +50,8 @@ pub struct SigningKeys {
     keys: Collection<Key>,
     files: Collection<KeyFile>,
     scopes: Collection<Scope>,
+    /// They travel with the keys, so that no edge has those without them.
+    pub auth_webhooks: AuthWebhooks,
     /// Held from reading the keys until the state has them.
     publishing: Mutex<()>,
     /// When the key sets were last fetched.
@@ -245,6 +248,7 @@ impl SigningKeys {
             keys: cx.leader.collection(),
             files: cx.leader.collection(),
             scopes: cx.leader.collection(),
+            auth_webhooks: AuthWebhooks::new(cx),
             publishing: Mutex::default(),
             fetched: Mutex::default(),
         }

@@ -26,6 +26,7 @@ mod publications;
 mod recorders;
 pub mod recording;
 mod recovery;
+mod residencies;
 mod retention;
 mod rules;
 mod stores;

@@ -41,7 +41,8 @@ impl Recordings {
                     has_more = self.delete_archived(now_ms).await?;
                     self.retire_policies(CROWDED, now_ms).await?;
                 }
-                self.remove_retired_stores().await
+                self.remove_retired_stores().await?;
+                self.expire_residencies().await
             };
             if let Err(why) = sweep.await {
                 tracing::debug!(%why, "cannot delete expired recordings");

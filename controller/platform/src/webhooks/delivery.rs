@@ -9,11 +9,13 @@ use chrono::DateTime;
 use http::{StatusCode, header::RETRY_AFTER};
 use longspan_api::{RoomEvent, RoomEventType, WebhookDelivery};
 use longspan_clock::unix_ms;
+use longspan_core::state::query;
 use longspan_proto::{
     backoff::Backoff,
     control::Erasure,
     ids::{Room, RoomName, Tenant},
     text::hex,
+    version::CURRENT,
 };
 use tokio::time::sleep;
 
@@ -25,7 +27,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pauses between attempts.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
-/// An event that is older than this is not tried again, in ms.
+/// An event that is older than this is not tried again but [kept](super::undelivered), in ms.
 const RETRY_MS: u64 = 24 * 3_600_000;
 
 /// How long a receiver has for a test or a redelivery. A follower waits 8 s for the leader.
@@ -38,6 +40,16 @@ const RECENT: usize = 100;
 /// Numbers the requests of this process.
 static REQUESTS: AtomicU64 = AtomicU64::new(0);
 
+/// How the attempts to deliver an event have ended.
+#[must_use]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sent {
+    /// The webhook has accepted it, or does not want it.
+    Done,
+    /// It has failed for a day. Its source must [keep](Webhooks::keep) it.
+    Failed,
+}
+
 impl Webhooks {
     /// Returns when the event is delivered or too old. [`Error::NotFound`] if the webhook is removed or disabled.
     pub(crate) async fn send(
@@ -45,33 +57,37 @@ impl Webhooks {
         room: &RoomName,
         id: &str,
         event: &RoomEvent,
-    ) -> Result<(), Error> {
+    ) -> Result<Sent, Error> {
         let mut backoff = Backoff::default();
         loop {
             let (tenant, webhook) = self.find(Some(&room.tenant), id).await?;
             if webhook.is_disabled {
                 return Err(not_found(id));
             } else if webhook.livekit_key.is_some() && super::livekit::has_track_events(event) {
-                return Ok(());
+                return Ok(Sent::Done);
             }
             let (delivery, requested) = self
                 .attempt(&tenant, &webhook, event, REQUEST_TIMEOUT)
                 .await?;
             let Some(why) = delivery.error else {
                 count("delivered", 1);
-                return Ok(());
+                return Ok(Sent::Done);
             };
             let is_gone = delivery.status == Some(StatusCode::GONE.as_u16());
-            let retries = !is_gone && unix_ms().saturating_sub(event.data.at_ms) < RETRY_MS;
+            // The previous release cannot keep an event, so it is retried until the version has risen.
+            let retries = !is_gone
+                && (unix_ms().saturating_sub(event.data.at_ms) < RETRY_MS
+                    || self.cx.backbone.inspect(query::backbone_version).await? < CURRENT);
             tracing::warn!(%room, webhook.id, event.id, why, retries, "webhook request failed");
             if is_gone {
                 self.set_disabled(Some(&tenant), id, true, &self.cx.author(&why))
                     .await?;
+                count("dropped", 1);
+                return Err(not_found(id));
+            } else if !retries {
+                return Ok(Sent::Failed);
             }
-            count(if retries { "retried" } else { "dropped" }, 1);
-            if !retries {
-                return Ok(());
-            }
+            count("retried", 1);
             let pause = backoff.next(FIRST_PAUSE..=LONGEST_PAUSE, rand::random());
             sleep(pause.max(requested)).await;
         }
@@ -94,15 +110,9 @@ impl Webhooks {
 
     /// Forgets the requests that an erasure covers. If it `has_changed` journals, their deliveries read them again.
     pub(crate) fn erase(&self, erasure: Erasure, has_changed: bool) {
-        let is_erased = |RoomEvent { data, .. }: &RoomEvent| {
-            let is_named = data.identity.as_ref() == Some(&erasure.identity)
-                || (data.stream.as_ref()).is_some_and(|stream| erasure.names_stream(stream));
-            let is_earlier = erasure.identity.is_empty() && data.at_ms < erasure.before_ms;
-            erasure.covers(&data.tenant, &data.room) && (is_named || is_earlier)
-        };
         for ((tenant, _), recent) in self.recent.lock().iter_mut() {
             if tenant.as_str() == erasure.tenant {
-                recent.retain(|delivery| !is_erased(&delivery.event));
+                recent.retain(|delivery| !is_erased(&erasure, &delivery.event));
             }
         }
         if has_changed {
@@ -198,6 +208,13 @@ impl Webhooks {
         }
         recent.push_back(delivery);
     }
+}
+
+pub(super) fn is_erased(erasure: &Erasure, RoomEvent { data, .. }: &RoomEvent) -> bool {
+    let is_named = data.identity.as_ref() == Some(&erasure.identity)
+        || (data.stream.as_ref()).is_some_and(|stream| erasure.names_stream(stream));
+    let is_earlier = erasure.identity.is_empty() && data.at_ms < erasure.before_ms;
+    erasure.covers(&data.tenant, &data.room) && (is_named || is_earlier)
 }
 
 /// RFC 9110 §10.2.3: seconds, or a date.

@@ -15,7 +15,7 @@ use crate::Error;
 
 /// Concurrent deliveries to one webhook, including those that wait for a retry. Further ones wait for their turn.
 // limit: deliveries at once to a webhook | tenant | Further rooms' events wait. Other webhooks are not delayed
-const MAX_DELIVERIES: usize = 256;
+pub(super) const MAX_DELIVERIES: usize = 256;
 
 /// Sends the waiting events of one subject to one webhook, in order.
 pub(crate) struct Delivery<'a> {

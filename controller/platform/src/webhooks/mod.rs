@@ -3,6 +3,7 @@
 mod delivery;
 mod dispatch;
 mod livekit;
+mod undelivered;
 mod url;
 
 use std::{
@@ -30,8 +31,12 @@ use parking_lot::Mutex;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::dispatch::{Delivery, Source, dispatch};
 use self::url::StoredUrl;
+pub(crate) use self::{
+    delivery::Sent,
+    dispatch::{Delivery, Source, dispatch},
+    undelivered::{KEPT_MS, Undelivered},
+};
 use crate::{
     Error,
     context::Context,
@@ -75,6 +80,9 @@ struct Webhook {
     /// The key that signs its events, if those are in LiveKit's format. `secret` is unused then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     livekit_key: Option<String>,
+    /// When the redelivery of its [`Undelivered`] events was last requested, Unix ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    redeliver_ms: Option<u64>,
 }
 
 impl Webhook {
@@ -96,6 +104,7 @@ impl Webhook {
             created_ms: self.created_ms,
             disabled: self.is_disabled,
             livekit_key: self.livekit_key.clone(),
+            undelivered: 0,
             secret: None,
         }
     }
@@ -135,6 +144,7 @@ pub struct Webhooks {
     cx: Context,
     tenants: Tenants,
     endpoints: Collection<Endpoints>,
+    undelivered: Collection<Undelivered>,
     secrets: Secrets,
     /// The latest requests to each webhook, by its tenant and ID.
     recent: Arc<Mutex<BTreeMap<(Tenant, String), Recent>>>,
@@ -149,6 +159,7 @@ impl Webhooks {
             cx: cx.clone(),
             tenants: tenants.clone(),
             endpoints: cx.leader.collection(),
+            undelivered: cx.leader.collection(),
             recent: Arc::default(),
             // A delivery that misses one is interrupted too.
             erased: tokio::sync::broadcast::Sender::new(64),
@@ -158,6 +169,7 @@ impl Webhooks {
     /// The webhooks of one tenant, or of all.
     pub async fn list(&self, tenant: Option<&Tenant>) -> Result<Vec<api::Webhook>, Error> {
         let cipher = self.cx.cipher().await;
+        let undelivered = self.count_undelivered(tenant).await?;
         let (endpoints, mut all) = (self.endpoints.read().await?, Vec::new());
         for (tenant, own) in endpoints.of_tenant(tenant) {
             for webhook in &own.webhooks {
@@ -166,6 +178,7 @@ impl Webhooks {
                     .get(&(tenant.clone(), view.id.clone()))
                     .and_then(Recent::back);
                 view.error = view.error.or_else(|| last?.error.clone());
+                view.undelivered = undelivered.get(&view.id).copied().unwrap_or(0);
                 all.push(view);
             }
         }
@@ -205,6 +218,7 @@ impl Webhooks {
             created_ms: unix_ms(),
             is_disabled: false,
             livekit_key,
+            redeliver_ms: None,
         };
         let created = self.cx.change(|tx| {
             self.tenants.require(tx, tenant)?;

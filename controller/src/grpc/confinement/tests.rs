@@ -1,6 +1,6 @@
 use longspan_proto::control::{
-    self, Answer, Confirm, Directory, DirectoryChange, HeldStream, Jobs, Keyring, Loads, Node,
-    ParticipantsQuery, Query, RecordsQuery, Revoked, RoomState, RoomTicket, RoomUsage,
+    self, Answer, AuthWebhook, Confirm, Directory, DirectoryChange, HeldStream, Jobs, Keyring,
+    Loads, Node, ParticipantsQuery, Query, RecordsQuery, Revoked, RoomState, RoomTicket, RoomUsage,
     SnapshotEntry, TenantEdge, ToNode, Usage, UsageBacklog, UsageBatch, UsageQuery, UsageRow,
     UserKey, UserKeys, answer::Reply, query::Request, to_node::Message, user_key::Material,
 };
@@ -63,7 +63,8 @@ fn it_is_sent_no_secret_and_nothing_of_another_tenant() {
                 key("", Material::Secret("secret".into())),
                 key("south", Material::Jwk(String::new()))
             ],
-            superseded: ["south-key".to_owned()]
+            superseded: ["south-key".to_owned()],
+            auth_webhook: with!(AuthWebhook { url: "secret" })
         })),
         Message::Snapshot(control::Snapshot {
             max_age_ms: 7,

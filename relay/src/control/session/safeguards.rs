@@ -70,7 +70,8 @@ impl Safeguards {
         }
     }
 
-    /// A key that the store has lost stays valid, and one whose revocation it has lost stays invalid.
+    /// A key that the store has lost stays valid, and one whose revocation it has lost stays invalid. A lost authorization
+    /// webhook is still called.
     pub fn complete_keys(&mut self, sent: &mut Keyring) {
         if let Some(kept) = &mut self.kept {
             let before = kept.stored_keys.replace(sent.keys.clone());
@@ -89,6 +90,7 @@ impl Safeguards {
                 used.all_tenants.sort_unstable();
                 used.all_tenants.dedup();
                 used.backbone_version = used.backbone_version.max(sent.backbone_version);
+                used.auth_webhook = sent.auth_webhook.take().or(used.auth_webhook);
                 *sent = used;
             }
         }

@@ -3,7 +3,10 @@
 use longspan_tests::eventually;
 use serde_json::Value;
 
-use crate::{clients::chromium::Page, kit::backbone::Backbone};
+use crate::{
+    clients::chromium::Page,
+    kit::{backbone::Backbone, flv::Viewer, media::Publisher},
+};
 
 const ARGS: [&str; 3] = ["--no-sample", "--regions", "cn-shanghai,hk,sg"];
 
@@ -134,4 +137,45 @@ async fn an_operator_signs_in_drains_a_relay_and_takes_it_back() {
         backbone.api("/api/v1/overrides").await,
         Value::Array(vec![])
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_that_stops_a_class_needs_the_box_that_forces_it() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
+    backbone.run_line("tenant set default --residency HK --residency-scope media");
+    let _publisher = Publisher::start(
+        &format!("{}/live/math/teacher", backbone.region("hk").rtmp),
+        0,
+    );
+    let flv = format!("{}/live/math/teacher.flv", backbone.region("sg").http);
+    let _viewer = Viewer::once_live(&flv).await.record();
+    eventually("the controller knows the viewer", async || {
+        let (.., warning) = backbone.run(&["node", "drain", "hk-relay-1", "--dry-run"]);
+        warning.contains("1 running class")
+    })
+    .await;
+    let (url, token) = address(&backbone);
+    let mut page = Page::open(&format!("{url}#token={token}")).await;
+    click(&mut page, "#tab-nodes").await;
+    click(&mut page, "#panel-nodes [data-select='node/hk-relay-1']").await;
+    click(&mut page, "#details [data-do=drain]").await;
+    let shows = |part: &str| {
+        format!(
+            "/1 running class/.test(document.querySelector('dialog[open] {part}')?.textContent)"
+        )
+    };
+    until(&mut page, "the class is named", &shows(".preview")).await;
+    let confirm = "document.querySelector('dialog [name=reason]').value = 'test'; document.querySelector('dialog form').requestSubmit(); 1";
+    page.eval(confirm).await;
+    until(&mut page, "it is refused", &shows("[role=alert]")).await;
+    assert_eq!(
+        backbone.api("/api/v1/overrides").await,
+        Value::Array(vec![])
+    );
+    click(&mut page, "dialog [name=force]").await;
+    page.eval(confirm).await;
+    eventually("the drain", async || {
+        backbone.api("/api/v1/overrides").await[0]["target"] == "node hk-relay-1"
+    })
+    .await;
 }

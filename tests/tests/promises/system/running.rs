@@ -28,7 +28,7 @@ const CHANGES: [&str; 10] = [
     "cdn set other --url https://cdn.example.org",
     // Not the way that is best: the lesson moves, and the best one is ruled out.
     "route pin sg-edge-1 hk-relay-1 --via sg-relay-1,jp-tokyo-relay-1",
-    "room policy lesson --messages 500 --bytes 1M --age 8h --mode lecture --residency HK,SG,JP",
+    "room policy lesson --messages 500 --bytes 1M --age 8h --mode lecture --residency HK,SG,JP --residency-scope media",
     "node drain sg-edge-1 --detach",
 ];
 

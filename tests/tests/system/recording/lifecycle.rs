@@ -80,7 +80,7 @@ async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_pol
     run(&backbone, "recording policy --auto off");
     let confined = run(
         &backbone,
-        "tenant set default --residency DE --force --reason mistake",
+        "tenant set default --residency DE --residency-scope media --force --reason mistake",
     );
     assert!(
         text(&confined["impact"]["warning"]).contains("recordings (1)"),

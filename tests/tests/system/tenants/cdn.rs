@@ -459,7 +459,7 @@ async fn settings_and_residency_end_its_use(class: &Class) {
     class.set("cdn set math --url NGINX --countries hk,us");
     until(&playlist, "ok").await;
 
-    class.set("room policy math --residency HK,SG --reason contract");
+    class.set("room policy math --residency HK,SG --residency-scope media --reason contract");
     until(&playlist, "cdn_disabled").await;
     assert_eq!(class.directory(0, "ben").await, None);
     let why = "the residency is HK, SG, but the CDN has caches in US";

@@ -281,7 +281,7 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     }
     assert!(!records(backbone.data()).contains("cleo"));
 
-    let lock = json!({"residency": ["HK"], "lock_residency": true, "reason": "law"});
+    let lock = json!({"residency": ["HK"], "residency_scope": "media", "lock_residency": true, "reason": "law"});
     admin.post("/rooms/law/policy?tenant=north", lock).await;
     api.post("/rooms/law/remove", json!({})).await;
     all_complete(api).await;

@@ -132,6 +132,60 @@ async fn listed(api: &Api, room: &str, limit: usize) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn events_that_fail_for_a_day_are_redelivered_days_later() {
+    let directory = tempfile::tempdir().unwrap();
+    let clock = directory.path().join("clock");
+    let set_clock = |offset| {
+        std::fs::write(clock.with_extension("new"), offset).unwrap();
+        std::fs::rename(clock.with_extension("new"), &clock).unwrap();
+    };
+    set_clock("+0");
+    let env = [
+        ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1"),
+        ("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap()),
+        ("FAKETIME_CACHE_DURATION", "1"),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    ];
+    let backbone = Backbone::start_with(&["--no-sample", "--regions", "hk"], &env);
+    let school = School::create(&Api::admin(&backbone), "north").await;
+    let (api, edge) = (&school.api, backbone.region("hk").http);
+    let (receiver, id) = Receiver::register(api).await;
+    let (witness, _) = Receiver::register(api).await;
+    receiver.lock().is_down = true;
+    let _anna = Socket::once_admitted(&edge, "math", &school.student("math", "anna")).await;
+    received(&witness, "math", "participant.joined anna").await;
+    api.post("/rooms/math/end", json!({})).await;
+    let events = received(&witness, "math", "room.ended ended").await;
+
+    set_clock("+25h");
+    let path = format!("/webhooks/{id}/undelivered");
+    let are_kept = async || {
+        let kept = &api.get(&path).await[0];
+        kept["events"] == events.len() && kept["redelivering"] == false
+    };
+    eventually("they are kept", &are_kept).await;
+    assert!(backbone.run(&["status"]).1.contains("--undelivered"));
+
+    // The journal would have expired by now. A redelivery that fails loses nothing.
+    set_clock("+4d");
+    let redeliver = format!("webhook redeliver {id} --undelivered");
+    let refused = receiver.lock().refused;
+    backbone.run_line(&redeliver);
+    eventually("they are still kept", &are_kept).await;
+    assert_eq!(receiver.lock().refused, refused + events.len());
+    receiver.lock().is_down = false;
+    backbone.run_line(&redeliver);
+    assert_eq!(
+        received(&receiver, "math", "room.ended ended").await,
+        events
+    );
+    eventually("nothing is left", async || {
+        api.get(&path).await == json!([])
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_class_is_reported_from_its_start_to_its_end_and_across_a_move() {
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
     let (admin, near, far) = (

@@ -170,7 +170,7 @@ impl Tenant<'_> {
         let residency = Vec::from_iter(chosen.map(|(_, code)| code).chain(["SG", own]));
         let (path, body) = (
             format!("/rooms/p{n}/policy"),
-            json!({"residency": residency, "reason": "contract"}),
+            json!({"residency": residency, "residency_scope": "media", "reason": "contract"}),
         );
         match self.school.api.try_post(&path, body).await {
             (200, _) => Ok(Box::new(())),

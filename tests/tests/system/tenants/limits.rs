@@ -42,7 +42,8 @@ async fn limits_hold_across_edges_and_refusals_name_them() {
     let join =
         async |edge: &str, room, token: String| Socket::once_admitted(edge, room, &token).await;
 
-    set(json!({"policy": {"messages": 50, "residency": ["HK", "SG"]}})).await;
+    set(json!({"policy": {"messages": 50, "residency": ["HK", "SG"], "residency_scope": "media"}}))
+        .await;
     let room = json!({"room": "math", "max_participants": 2, "metadata": "algebra", "policy": {"mode": "lecture"}});
     school.api.post("/rooms", room).await;
     let policy = school.api.get("/rooms/math/policy").await.to_string();
@@ -156,14 +157,15 @@ mod soak {
         for bits in 1..64 {
             let chosen = countries.clone().filter(|(bit, _)| bits >> bit & 1 == 1);
             let residency = Vec::from_iter(chosen.map(|(_, country)| country).chain(["HK"]));
-            let policy = json!({"residency": residency, "reason": "test"});
+            let policy =
+                json!({"residency": residency, "residency_scope": "media", "reason": "test"});
             accepted += usize::from(greedy.try_post("/rooms/math/policy", policy).await.0 == 200);
         }
         assert_eq!(accepted, 31);
         other
             .post(
                 "/rooms",
-                json!({"room": "math", "policy": {"residency": ["HK"]}}),
+                json!({"room": "math", "policy": {"residency": ["HK"], "residency_scope": "media"}}),
             )
             .await;
 

@@ -1,5 +1,6 @@
 //! A platform's backend and its users: tenants, keys, quotas and room control.
 
+mod auth_webhook;
 pub mod cdn;
 mod erasure;
 pub mod events;

@@ -145,7 +145,12 @@ async fn an_app_token_cannot_widen_a_locked_residency() {
         app.get(&format!("/rooms/{room}/policy")).await["wished"]["ways"]["residency"].clone()
     };
     assert_eq!(
-        set(&app, "early", json!({"residency": ["HK", "SG", "DE"]})).await,
+        set(
+            &app,
+            "early",
+            json!({"residency": ["HK", "SG", "DE"], "residency_scope": "media"})
+        )
+        .await,
         200
     );
     assert_eq!(

@@ -1,7 +1,9 @@
-//! Which edge gets which of the keys that sign users' tokens.
+//! Which edge gets which of the keys that sign users' tokens, and which authorization webhook.
+
+use std::collections::BTreeMap;
 
 use longspan_proto::{
-    control::{Keyring, UserKey, UserKeys, to_node},
+    control::{AuthWebhook, Keyring, UserKey, UserKeys, to_node},
     ids::NodeId,
     text::hex,
     version::{self, Version},
@@ -24,6 +26,8 @@ pub struct Keys {
     pub file: Option<UserKeys>,
     /// The IDs of keys in key files for which an operator has chosen all tenants, or `default`.
     pub chosen: Vec<String>,
+    /// The authorization webhooks by country. The one without a country is for all other edges.
+    pub auth_webhooks: BTreeMap<Option<String>, AuthWebhook>,
 }
 
 impl Delivery {
@@ -32,6 +36,8 @@ impl Delivery {
         let mut keyring = keys.keyring.clone();
         keyring.era = store.era().into();
         keyring.backbone_version = backbone.to_wire();
+        let local = keys.auth_webhooks.get(&Some(node.info.country.clone()));
+        keyring.auth_webhook = local.or(keys.auth_webhooks.get(&None)).cloned();
         if is_member(store, node) {
             keyring.keys.extend_from_slice(&keys.unbound);
         }

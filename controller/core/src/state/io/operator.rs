@@ -39,7 +39,7 @@ pub struct OverrideRequest {
     pub owner: String,
     /// How long it lasts; none: until it is ended.
     pub ttl: Option<Duration>,
-    /// Drain an edge even if no other edge can take its members.
+    /// Also if it stops running classes, or drains an edge whose members no other edge can take.
     pub force: bool,
     /// For a link: the opposite direction too.
     pub both: bool,
@@ -167,7 +167,7 @@ pub struct PathPolicyChange {
     pub mode: Option<Mode>,
     /// The countries that tracks may cross; empty: all.
     pub residency: Option<BTreeSet<Country>>,
-    /// What they apply to.
+    /// What they apply to. None with new countries: [`Scope::All`].
     pub scope: Option<Scope>,
     /// Whether the residency is locked.
     pub lock: Option<bool>,

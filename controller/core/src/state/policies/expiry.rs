@@ -1,13 +1,14 @@
 //! Deletes the policies and CDN settings that came with a class, after it (docs/decisions/room-policies.md).
 //!
 //! Some programs set them once and hold a class in that room every week. So they outlast the pause between two classes.
+//! A residency also outlasts its room's recordings and slides. Only the platform knows those, so it deletes such a policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{BULK, MAX_OVER, encode};
 
-use super::cdns::Cdn;
+use super::{cdns::Cdn, lock::bounds};
 use crate::state::{
     PoliciesMut,
     calls::Initiator,
@@ -40,6 +41,26 @@ enum Phase {
     Gone,
 }
 
+/// A policy with a residency whose time was over at the last sweep.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DueResidency {
+    /// Its room.
+    pub room: RoomName,
+    /// It is due before its time, because its tenant is near the limit of policies.
+    pub is_early: bool,
+    pub(crate) expiry: Expiry,
+}
+
+impl Expiry {
+    fn is_over(&self, now_ms: u64) -> bool {
+        let kept_ms = match self.is_reused {
+            true => UNUSED_MS,
+            false => ABANDONED_MS,
+        };
+        self.gone_ms.is_some_and(|ms| now_ms >= ms + kept_ms)
+    }
+}
+
 impl PoliciesMut<'_> {
     /// Marks the settings of rooms that are gone or have come back, and deletes those that have expired.
     pub fn expire_settings(&mut self) {
@@ -54,17 +75,23 @@ impl PoliciesMut<'_> {
                 .filter(|_| is_settled && !self.is_obsolete(name, policy))?;
             Some((name.clone(), expiry, policy))
         });
-        let policies = self.expiries(
-            policies,
-            self.policies.by_room.len(),
-            |name, policy, new| {
-                let new = new.map(|expiry| resource::Policy {
-                    expiry: Some(expiry),
-                    ..policy.clone()
+        let (mut changes, mut due) = (Vec::new(), Vec::new());
+        for (room, policy, new) in self.expiries(policies, self.policies.by_room.len()) {
+            let has_residency = !bounds(policy.paths.as_ref()).0.is_empty();
+            if let Some(expiry) = policy.expiry.filter(|_| has_residency && new.is_none()) {
+                due.push(DueResidency {
+                    room,
+                    is_early: !expiry.is_over(self.cx.now.unix_ms),
+                    expiry,
                 });
-                (Key::Policy(name), new.as_ref().map(encode))
-            },
-        );
+                continue;
+            }
+            let new = new.map(|expiry| resource::Policy {
+                expiry: Some(expiry),
+                ..policy.clone()
+            });
+            changes.push((Key::Policy(room), new.as_ref().map(encode)));
+        }
         let cdns = self
             .policies
             .cdns
@@ -73,27 +100,27 @@ impl PoliciesMut<'_> {
                 let (expiry, tenant, room) = (cdn.expiry?, tenant.clone(), room.clone()?);
                 Some((RoomName { tenant, room }, expiry, cdn))
             });
-        let cdns = self.expiries(cdns, self.policies.cdns.len(), |name, cdn, new| {
+        for (name, cdn, new) in self.expiries(cdns, self.policies.cdns.len()) {
             let new = new.map(|expiry| Cdn {
                 expiry: Some(expiry),
                 ..cdn.clone()
             });
             let key = PlatformKey::Cdn((name.tenant, Some(name.room)));
-            (Key::Platform(key), new.as_ref().map(encode))
-        });
-        for changes in policies.chunks(BULK).chain(cdns.chunks(BULK)) {
+            changes.push((Key::Platform(key), new.as_ref().map(encode)));
+        }
+        self.policies.due_residencies = due;
+        for changes in changes.chunks(BULK) {
             self.store
                 .commit_unaudited(self.cx, Initiator::Expiry, changes.to_vec());
         }
     }
 
-    /// The changes of one kind of setting, of which the backbone has `total`.
+    /// The new expiries of one kind of setting, of which the backbone has `total`. None: the setting is due.
     fn expiries<'a, T: 'a>(
         &self,
         settings: impl Iterator<Item = (RoomName, Expiry, &'a T)>,
         total: usize,
-        change: impl Fn(RoomName, &T, Option<Expiry>) -> (Key, Option<String>),
-    ) -> Vec<(Key, Option<String>)> {
+    ) -> Vec<(RoomName, &'a T, Option<Expiry>)> {
         let mut by_tenant = BTreeMap::<Tenant, (Vec<_>, Vec<_>)>::new();
         let reach = self.reach();
         for (name, expiry, setting) in settings {
@@ -110,7 +137,7 @@ impl PoliciesMut<'_> {
             let planned = plan(&phases, self.cx.now.unix_ms, may_delete, MAX_WAITING);
             for (index, new) in planned.into_iter().take(MAX_CHANGES - changes.len()) {
                 let (name, setting) = &named[index];
-                changes.push(change(name.clone(), setting, new));
+                changes.push((name.clone(), *setting, new));
             }
         }
         changes
@@ -142,14 +169,7 @@ fn plan(
     let mut unused = Vec::from_iter(gone().filter(|it| excess > 0 && !it.0));
     unused.sort_unstable();
     let early = BTreeSet::from_iter(unused.iter().take(excess).map(|it| it.2));
-    let is_due = |index: usize, expiry: &Expiry| {
-        let kept_ms = if expiry.is_reused {
-            UNUSED_MS
-        } else {
-            ABANDONED_MS
-        };
-        early.contains(&index) || expiry.gone_ms.is_some_and(|ms| now_ms >= ms + kept_ms)
-    };
+    let is_due = |index: usize, expiry: &Expiry| early.contains(&index) || expiry.is_over(now_ms);
     let changes = settings
         .iter()
         .enumerate()

@@ -68,6 +68,7 @@ pub(crate) struct Policies {
     unused_classes: BTreeMap<u8, Time>,
     /// The tenant that last added each class, which counts against its share even while it is unused.
     class_authors: BTreeMap<u8, Tenant>,
+    due_residencies: Vec<expiry::DueResidency>,
     due: Option<Time>,
     /// Nothing is pushed before this time.
     next_push: Time,
@@ -88,6 +89,10 @@ impl Policies {
 
     pub fn by_room(&self) -> &BTreeMap<RoomName, resource::Policy> {
         &self.by_room
+    }
+
+    pub fn due_residencies(&self) -> &[expiry::DueResidency] {
+        &self.due_residencies
     }
 
     pub fn cdns(&self) -> &Cdns {

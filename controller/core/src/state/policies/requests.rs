@@ -155,10 +155,9 @@ fn policy_expiry(request: &PolicyRequest, before: Option<&resource::Policy>) -> 
         return Some(Expiry::default());
     };
     let expiry = before.expiry?;
-    let (countries, scope) = bounds(before.paths.as_ref());
+    let (countries, _) = bounds(before.paths.as_ref());
     let relies_on_it = merge(retention, before.retention) != retention
-        || (request.paths.residency.is_none() && !countries.is_empty())
-        || (request.paths.scope.is_none() && scope == Scope::All);
+        || (request.paths.residency.is_none() && !countries.is_empty());
     Some(Expiry {
         gone_ms: None,
         is_reused: expiry.is_reused || (relies_on_it && expiry.gone_ms.is_some()),
@@ -197,17 +196,21 @@ pub(super) fn new_path_policy(
     if *change == PathPolicyChange::default() {
         return Ok(before);
     }
-    let was = before.as_ref().map(|it| it.scope).unwrap_or_default();
-    let mut class = before.map(|before| before.class).unwrap_or_default();
+    let (old_countries, old_scope) = bounds(before.as_ref());
+    let mut class = (before.as_ref().map(|before| before.class.clone())).unwrap_or_default();
     class.mode = change.mode.unwrap_or(class.mode);
     if let Some(countries) = &change.residency {
         let text = |country: &Country| String::from_utf8_lossy(country).into_owned();
         class.residency = countries.iter().map(text).collect();
     }
-    // Without countries there is nothing that a scope could bind.
-    let kept = Some(was).filter(|_| !class.residency.is_empty());
-    let scope = change.scope.or(kept).unwrap_or_default();
-    if scope == Scope::All && (change.scope.is_some() || change.residency.is_some()) {
+    let scope = change.scope.unwrap_or(match &change.residency {
+        // Without countries there is nothing that a scope could bind.
+        _ if class.residency.is_empty() => Scope::Media,
+        Some(_) => Scope::All,
+        None => old_scope,
+    });
+    // A program that repeats the residency with each class must not be refused while one relay is down.
+    if scope == Scope::All && (&class.residency, scope) != (old_countries, old_scope) {
         check_scope_all(nodes, overrides, &class.residency, force)?;
     }
     let number = class_number(router, &class)?;

@@ -117,7 +117,9 @@ pub(super) fn check_scope_all(
     };
     match force {
         true => Ok(()),
-        false => refused(format!("{why} (use force to set it anyway)")),
+        false => refused(format!(
+            "{why} (use force to set it anyway, or the residency scope media, which leaves messages and identities unconfined)"
+        )),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Which running classes an operator's change stops, and the command that undoes it.
+//! Which running classes an operator's change stops, its refusal without force, and the command that undoes it.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +25,16 @@ use crate::state::{
 const LISTED: usize = 100;
 const NAMED: usize = 3;
 const EXCLUDED: &str = "the residency excludes nodes that users depend on";
+
+/// Refuses a change that has an impact, unless it is forced.
+pub fn check_impact(impact: Option<&Impact>, force: bool) -> Result<(), RequestError> {
+    match impact.filter(|_| !force) {
+        Some(Impact { warning, .. }) => Err(RequestError::Refused(format!(
+            "{warning}; nothing was changed (use force to do it anyway)"
+        ))),
+        None => Ok(()),
+    }
+}
 
 /// The impact of a room's policy. Fails as the request itself would.
 pub fn policy_impact(

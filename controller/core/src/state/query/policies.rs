@@ -6,6 +6,7 @@ use longspan_api::{self as api, RequestedPolicy, RoomPolicy};
 use longspan_proto::ids::{NodeId, RoomName, Tenant};
 use longspan_store::Compare;
 
+use super::impact::{check_impact, policy_impact};
 use crate::state::{
     DefaultPolicyRequest, PolicyRequest, RequestError, State,
     key::GroupId,
@@ -44,9 +45,9 @@ pub fn is_broadcast(state: &State, name: &RoomName) -> bool {
     state.policies.is_broadcast(name)
 }
 
-/// Fails if a request for a policy would be refused now.
+/// Fails if a request for a policy would be refused now, or stops running classes without force.
 pub fn check_policy_request(state: &State, request: &PolicyRequest) -> Result<(), RequestError> {
-    new_policy(state, request).map(drop)
+    check_impact(policy_impact(state, request)?.as_ref(), request.force)
 }
 
 /// The policy that a request results in, and the condition under which its class must be stored first, if it must.

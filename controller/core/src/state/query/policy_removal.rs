@@ -1,4 +1,4 @@
-//! What the removal of a tenant does to its rooms' policies (docs/decisions/resources.md).
+//! What the removal of a tenant does to its rooms' policies (docs/decisions/resources.md), and the expiry of residencies.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,11 @@ use longspan_proto::ids::{Room, RoomName, Tenant};
 use longspan_store::{BULK, Txn, Write, encode};
 
 use super::groups::group_of_room;
+pub use crate::state::policies::expiry::DueResidency;
 use crate::state::{
     State,
     key::Key,
-    resource::{Policy, Retention, Scope},
+    resource::{Expiry, Policy, Retention, Scope},
 };
 
 /// The next transaction that removes a tenant's room policies, and its rooms. None: they are removed.
@@ -110,4 +111,40 @@ pub fn orphaned_room(state: &State, tenant: &Tenant) -> Option<RoomName> {
     let mut policies = state.policies.by_room().iter();
     let orphaned = policies.find(|(name, policy)| policy.is_orphaned && name.tenant == *tenant);
     orphaned.map(|(name, _)| name.clone())
+}
+
+/// The residencies of past classes that expire unless their rooms have data.
+pub fn due_residencies(state: &State) -> Vec<DueResidency> {
+    let all = state.policies.due_residencies().iter();
+    all.filter(|due| still_due(state, due).is_some())
+        .cloned()
+        .collect()
+}
+
+/// Deletes these policies, but renews those whose rooms have data (`true`). At most [`BULK`].
+pub fn plan_residency_expiry(state: &State, checked: &[(DueResidency, bool)]) -> Option<Txn> {
+    let writes = checked.iter().filter_map(|(due, has_data)| {
+        let renewed = Policy {
+            expiry: Some(Expiry {
+                gone_ms: Some(state.cx.now.unix_ms),
+                ..due.expiry
+            }),
+            ..still_due(state, due)?.clone()
+        };
+        let key = Key::Policy(due.room.clone()).to_string();
+        let write = match has_data {
+            true => Write::put(key, encode(&renewed)),
+            false => Write::Delete(key),
+        };
+        Some((&due.room, write))
+    });
+    plan_removals(state, writes).map(|(txn, _)| txn)
+}
+
+/// The policy, unless it has changed or its room has come back since the sweep.
+fn still_due<'a>(state: &'a State, due: &DueResidency) -> Option<&'a Policy> {
+    let (policies, name) = (&state.policies, &due.room);
+    let is_gone = policies.control(name).is_none() && !state.rooms.contains_key(name);
+    let policy = policies.by_room().get(name);
+    policy.filter(|policy| is_gone && policy.expiry == Some(due.expiry))
 }

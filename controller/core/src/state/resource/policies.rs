@@ -62,7 +62,7 @@ pub struct PathPolicy {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Scope {
-    /// The relays that carry the room's streams.
+    /// The relays that carry the room's streams. It is the meaning of a stored policy without a scope.
     #[default]
     Media,
     /// All nodes that carry or store its streams, messages and events.

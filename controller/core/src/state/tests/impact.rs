@@ -43,6 +43,7 @@ pub fn class() -> (World, Vec<Conn>) {
 fn within(country: &[u8; 2]) -> PathPolicyChange {
     PathPolicyChange {
         residency: Some([*country].into()),
+        scope: Some(resource::Scope::Media),
         ..Default::default()
     }
 }

@@ -57,19 +57,33 @@ fn wait(world: &mut World, days: u64) {
     for _ in 0..8 {
         world.controllers[0].state.sweep();
         world.settle();
+        expire_residencies(world);
         world.at += Duration::from_secs(61);
         world.input(0, Input::Time);
     }
 }
 
+/// Does the platform's part. Only the room `archived` has data.
+fn expire_residencies(world: &mut World) {
+    for batch in query::due_residencies(world.state()).chunks(longspan_store::BULK) {
+        let checked = batch
+            .iter()
+            .map(|due| (due.clone(), due.room == room("archived")));
+        let txn = query::plan_residency_expiry(world.state(), &Vec::from_iter(checked));
+        world.engine.commit(&txn.unwrap()).unwrap();
+        world.settle();
+    }
+}
+
 #[test]
-fn the_policies_of_past_classes_go_after_15_days() {
+fn the_policies_of_past_classes_go_after_15_days_unless_their_rooms_have_data() {
     let mut world = World::new();
     let has_policy =
         |world: &World, name| query::requested_policy(world.state(), &room(name)).is_some();
     set_policy(&mut world, "permanent", false);
     set_policy(&mut world, "next-month", true);
     set_created(&mut world, "next-month", true);
+    set_policy(&mut world, "archived", true);
     for n in 0..ALWAYS_KEPT + 100 {
         set_policy(&mut world, &format!("class-{n}"), true);
     }
@@ -80,7 +94,7 @@ fn the_policies_of_past_classes_go_after_15_days() {
     wait(&mut world, 14);
     assert_eq!(
         query::view_policies(world.state(), None).len(),
-        ALWAYS_KEPT + 102
+        ALWAYS_KEPT + 103
     );
     wait(&mut world, 1);
     let left = world
@@ -90,6 +104,7 @@ fn the_policies_of_past_classes_go_after_15_days() {
         .count();
     assert!(left <= ALWAYS_KEPT, "{left}");
     assert!(has_policy(&world, "permanent") && has_policy(&world, "next-month"));
+    assert!(has_policy(&world, "archived"));
 }
 
 #[test]

@@ -6,10 +6,11 @@ use longspan_topology::policy::Mode;
 use super::{groups::led_groups, *};
 use crate::state::resource::Retention;
 
+/// A residency for the paths of streams only.
 pub fn within(countries: &[&[u8; 2]]) -> PathPolicyChange {
     PathPolicyChange {
         mode: None,
-        scope: None,
+        scope: Some(resource::Scope::Media),
         lock: None,
         residency: Some(countries.iter().map(|country| **country).collect()),
     }
@@ -98,6 +99,58 @@ fn a_path_policy_is_in_the_ticket_and_keeps_what_a_change_does_not_name() {
     };
     let view = request(&mut world, 0, "class", any).unwrap();
     assert_eq!(view.policy.unwrap().paths, None);
+}
+
+#[test]
+fn countries_without_a_scope_confine_everything_and_a_stored_scope_stays() {
+    use resource::Scope::{All, Media};
+    let (mut world, ..) = led_groups();
+    let countries = PathPolicyChange {
+        scope: None,
+        ..within(&[b"CN"])
+    };
+    let lecture = PathPolicyChange {
+        mode: Some(Mode::Lecture),
+        ..PathPolicyChange::default()
+    };
+    for (change, scope) in [
+        (countries.clone(), All),
+        (lecture.clone(), All),
+        (within(&[b"CN"]), Media),
+        (lecture, Media),
+        (countries, All),
+    ] {
+        request(&mut world, 0, "exam", change.clone()).unwrap();
+        let paths = world.state().policies.path_policy_of(&room("exam"));
+        assert_eq!(paths.unwrap().scope, scope, "{change:?}");
+    }
+}
+
+#[test]
+fn too_few_relays_refuse_a_new_residency_but_not_its_repetition() {
+    let mut world = World::new();
+    let mut relay = join("cn-relay-1", 1, 0);
+    relay.node.country = "CN".into();
+    world.join_with(0, relay);
+    world.settle();
+    let countries = PathPolicyChange {
+        scope: None,
+        ..within(&[b"CN"])
+    };
+    let unforced = PolicyRequest {
+        force: false,
+        ..policy_request("exam", countries.clone())
+    };
+    let refusal = query::check_policy_request(world.state(), &unforced);
+    assert!(
+        format!("{refusal:?}").contains("needs 3 relays"),
+        "{refusal:?}"
+    );
+    request(&mut world, 0, "exam", countries).unwrap();
+    assert_eq!(
+        query::check_policy_request(world.state(), &unforced),
+        Ok(())
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Which edges get tenants' keys, and the quota of rooms.
 
 use longspan_proto::{
-    control::{Keyring, UserKey},
+    control::{AuthWebhook, Keyring, UserKey},
     text, version,
 };
 
@@ -42,6 +42,36 @@ fn a_tenants_key_reaches_no_relay() {
     };
     assert_eq!(sent(edge), [to_node::Message::Keyring(keyring)]);
     assert_eq!(sent(relay), []);
+}
+
+#[test]
+fn an_edge_that_joins_later_gets_the_authorization_webhook_of_its_country() {
+    let mut world = World::new();
+    let webhook = |url: &str| AuthWebhook {
+        url: url.into(),
+        ..AuthWebhook::default()
+    };
+    let keys = Keys {
+        auth_webhooks: [
+            (None, webhook("default")),
+            (Some("CN".into()), webhook("local")),
+        ]
+        .into(),
+        ..Keys::default()
+    };
+    world.input(0, Input::UserKeys(keys));
+    for (id, country, url) in [("cn-edge-1", "CN", "local"), ("sg-edge-1", "SG", "default")] {
+        let mut join = join(id, 1, 0);
+        join.node.country = country.into();
+        let conn = world.join_with(0, join);
+        world.settle();
+        let mut sent = world.controllers[0].pushed[&conn].iter();
+        let sent = sent.find_map(|message| match message {
+            to_node::Message::Keyring(keyring) => keyring.auth_webhook.clone(),
+            _ => None,
+        });
+        assert_eq!(sent, Some(webhook(url)));
+    }
 }
 
 #[test]

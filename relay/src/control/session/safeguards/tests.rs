@@ -76,6 +76,24 @@ fn only_changes_after_the_loss_add_or_revoke_keys() {
 }
 
 #[test]
+fn a_lost_authorization_webhook_is_called_until_the_loss_is_accepted() {
+    let safeguards = &mut Safeguards::default();
+    let is_called = |safeguards: &mut Safeguards, is_stored: bool| {
+        let mut keyring = Keyring {
+            auth_webhook: is_stored.then(Default::default),
+            ..Keyring::default()
+        };
+        safeguards.complete_keys(&mut keyring);
+        keyring.auth_webhook.is_some()
+    };
+    assert!(is_called(safeguards, true));
+    tell(safeguards, 1, true);
+    assert!(is_called(safeguards, false));
+    tell(safeguards, 1, false);
+    assert!(!is_called(safeguards, false));
+}
+
+#[test]
 fn a_room_keeps_its_ban_and_residency_and_takes_new_ones() {
     let it = &mut Safeguards::default();
     tell(it, 1, true);
