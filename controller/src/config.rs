@@ -6,7 +6,7 @@ use longspan_proto::ids::NodeId;
 
 use longspan_core::limits::Limits;
 use longspan_platform::SharedSettings;
-use longspan_store::etcd::EtcdConfig;
+use longspan_store::{embedded::snapshots::Snapshots, etcd::EtcdConfig};
 
 /// Everything a controller needs to run. Plain data; the binary parses it from TOML.
 #[derive(Debug, Clone)]
@@ -28,6 +28,8 @@ pub struct Config {
     pub https_listen: Option<SocketAddr>,
     /// The store of all resources.
     pub store: StoreConfig,
+    /// The daily snapshots of an embedded store.
+    pub snapshots: Option<Snapshots>,
     /// TLS for gRPC. `None` is accepted on loopback addresses only: without certificates, whoever reaches the
     /// port can pose as any node.
     pub tls: Option<Tls>,

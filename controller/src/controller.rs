@@ -3,6 +3,9 @@
 use std::{io::ErrorKind, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use longspan_clock::unix_ms;
+use longspan_core::state::query;
+use longspan_proto::safeguards::Seal;
 use longspan_task::essential;
 use longspan_tls::{Acceptor, Certificate, Listener, authority::Authority};
 use rustls::{ClientConfig, ServerConfig};
@@ -21,10 +24,17 @@ use longspan_platform::{
     keys,
     vault::Vault,
 };
-use longspan_store::{Store, embedded::Embedded, etcd::Etcd};
+use longspan_store::{
+    Store,
+    embedded::{Embedded, snapshots::Snapshots},
+    etcd::Etcd,
+};
 
 /// How long a shutdown waits for open connections to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often the daily snapshot is checked. Before the first check nodes have joined, and have shown any loss of the store.
+const SNAPSHOT_CHECK: Duration = Duration::from_secs(600);
 
 /// Why a controller did not start.
 #[derive(Debug, thiserror::Error)]
@@ -165,6 +175,7 @@ impl Controller {
         if let Some(secret) = &config.ticket_secret {
             driver.sign_tickets(secret.as_bytes());
         }
+        driver.seal_safeguards(seal(&config));
         let settings = Arc::new(settings(&config));
         driver.serve(settings.clone(), enrolment.clone());
         Ok(Controller {
@@ -243,6 +254,10 @@ impl Controller {
             tokio::join!(keys, settings.keep_sharing(&*store))
         };
         spawn_until(&shutdown, "key file and shared settings", import);
+        if let Some(snapshots) = self.config.snapshots {
+            let keep = keep_snapshots(snapshots, self.handle.clone());
+            spawn_until(&shutdown, "snapshots of the store", keep);
+        }
         if let Some(url) = self.announced {
             let (store, id) = (self.handle.store.clone(), self.config.id.clone());
             let keep = async move { driver::announce::keep(&*store, &id, &url).await };
@@ -347,6 +362,19 @@ impl Secure {
     }
 }
 
+/// A store that has lost changes gets no snapshot, which would replace one of those that it is to be restored from.
+async fn keep_snapshots(snapshots: Snapshots, handle: Handle) {
+    loop {
+        tokio::time::sleep(SNAPSHOT_CHECK).await;
+        let loss = handle.backbone.inspect(query::view_store_loss).await;
+        if matches!(loss, Ok(None))
+            && let Err(why) = snapshots.take_due(&*handle.store, unix_ms()).await
+        {
+            tracing::error!(%why, "cannot take the daily snapshot of the store; check store.snapshot_dir");
+        }
+    }
+}
+
 fn spawn_until(
     shutdown: &CancellationToken,
     name: &'static str,
@@ -354,6 +382,17 @@ fn spawn_until(
 ) {
     let task = essential(name, task);
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(task));
+}
+
+/// Relays hold what the first of these secrets seals, so the admin token, which may be easier to guess, comes last.
+fn seal(config: &Config) -> Seal {
+    let enrolment = config.enrolment.as_ref();
+    let secrets = [
+        config.ticket_secret.as_ref(),
+        enrolment.and_then(|enrolment| enrolment.ca_key.as_ref()),
+        Some(&config.admin_token),
+    ];
+    Seal::new(secrets.into_iter().flatten().map(String::as_bytes))
 }
 
 fn settings(config: &Config) -> Settings {

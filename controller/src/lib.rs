@@ -16,3 +16,4 @@ pub use longspan_store::etcd::{Access, EtcdConfig, Pem};
 
 #[cfg(test)]
 mod tests;
+pub use longspan_store::embedded::snapshots::Snapshots;

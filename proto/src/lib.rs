@@ -33,6 +33,7 @@ pub mod own_stream;
 pub mod pace;
 pub mod release_0_9;
 pub mod room_title;
+pub mod safeguards;
 pub mod share;
 pub mod snapshot;
 pub mod stream_key;

@@ -174,6 +174,9 @@ fn outlook(autonomy: &AutonomyStatus) -> String {
     ) {
         (None, ..) => "the node has no snapshot",
         (_, 0, _) => "controller.snapshot_max_age is 0",
+        _ if autonomy.is_store_unaccepted => {
+            "the store has lost changes, and longspan store accept has not been run; running classes continue"
+        }
         (.., 0) => "the snapshot is older than controller.snapshot_max_age",
         (.., left) => return format!("start without a controller for another {}", duration(left)),
     };
@@ -209,6 +212,17 @@ mod tests {
             let text = shown(json!({"snapshot_age_s": age, "snapshot_max_age_s": max_age, "remaining_s": remaining})).unwrap();
             assert!(text.contains(expected), "{text}");
         }
+    }
+
+    #[test]
+    fn it_promises_no_new_class_while_a_loss_is_unaccepted() {
+        let status =
+            json!({"snapshot_age_s": 5, "snapshot_max_age_s": 60, "is_store_unaccepted": true});
+        let text = shown(status).unwrap();
+        assert!(
+            text.contains("need a controller: the store has lost changes"),
+            "{text}"
+        );
     }
 
     #[test]

@@ -211,6 +211,8 @@ pub const KEYS: &[Key] = &[
     key("controller.retention_hold_hours", Kind::Number, CONTROLLER, "How long a forward step of the clock must last before recordings and history are deleted by the new time. Shared by all controllers. Default: 24"),
     key("store.kind", Kind::Text, CONTROLLER, "Store backend: embedded (single controller) or etcd").required(),
     key("store.path", Kind::Path, CONTROLLER, "Database file of the embedded store"),
+    key("store.snapshots", Kind::Number, CONTROLLER, "Number of daily snapshots of the embedded store to keep; 0: none").or("7"),
+    key("store.snapshot_dir", Kind::Path, CONTROLLER, "Directory of those snapshots, best on another disk. Default: snapshots, beside store.path"),
     key("store.endpoints", Kind::Texts, CONTROLLER, "URLs of the etcd members: http://host:2379 or https://host:2379"),
     key("store.ca", Kind::Path, CONTROLLER, "CA certificate of the etcd members (PEM); required for https://"),
     key("store.cert", Kind::Path, CONTROLLER, "Client certificate for etcd (PEM), if etcd requires one"),

@@ -264,6 +264,10 @@ pub enum Store {
     Embedded {
         /// The database file.
         path: PathBuf,
+        /// The number of daily snapshots to keep.
+        snapshots: Option<f64>,
+        /// Their directory.
+        snapshot_dir: Option<PathBuf>,
         /// Delete all records that depend on leases of an earlier run.
         #[serde(default)]
         clear_leases: bool,

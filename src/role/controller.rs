@@ -11,7 +11,7 @@ use std::{
 use longspan_clock::unix_time;
 use longspan_command::{Failure, Outcome};
 use longspan_controller::{
-    self as controller, EnrolmentConfig, Limits, SharedSettings, StoreConfig, Tls,
+    self as controller, EnrolmentConfig, Limits, SharedSettings, Snapshots, StoreConfig, Tls,
 };
 use longspan_relay::tls;
 use longspan_routing::Capacities;
@@ -78,8 +78,11 @@ pub async fn bind(config: config::Controller, shutdown: CancellationToken) -> Ou
 pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
     let shared = shared(&config)?;
     let snapshot_max_age = snapshot_max_age(&config)?;
+    let snapshots = snapshots(&config.store)?;
     let (store, clear_leases) = match config.store {
-        Store::Embedded { path, clear_leases } => (StoreConfig::Embedded { path }, clear_leases),
+        Store::Embedded {
+            path, clear_leases, ..
+        } => (StoreConfig::Embedded { path }, clear_leases),
         Store::Etcd(etcd) => {
             let clear_leases = etcd.clear_leases;
             (StoreConfig::Etcd(super::etcd::convert(etcd)), clear_leases)
@@ -95,6 +98,7 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
         http_url: config.controller.http_url,
         https_listen: config.controller.https_listen,
         store,
+        snapshots,
         enrolment: match &config.tls {
             Some(tls) => enrolment(tls, config.auth.jwt_keys.clone())?,
             None => None,
@@ -120,6 +124,27 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
             ..Limits::default()
         },
     })
+}
+
+fn snapshots(store: &Store) -> Outcome<Option<Snapshots>> {
+    /// A week: long enough to notice damage, and short enough for erased data.
+    const DEFAULT: f64 = 7.0;
+    let Store::Embedded {
+        path,
+        snapshots,
+        snapshot_dir,
+        ..
+    } = store
+    else {
+        return Ok(None);
+    };
+    let count = snapshots.unwrap_or(DEFAULT);
+    Ok(Some(Snapshots {
+        directory: snapshot_dir
+            .clone()
+            .unwrap_or_else(|| path.with_file_name("snapshots")),
+        count: super::range::check_count("store.snapshots", count, &(0.0..=366.0))? as usize,
+    }))
 }
 
 fn large_backbone(nodes: Option<f64>) -> Outcome<usize> {
@@ -284,4 +309,17 @@ fn lacks_url(config: &config::Controller) -> Option<String> {
              {grpc_listen}, which is unreachable"
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_embedded_store_keeps_a_week_of_snapshots_by_default() {
+        let store = json!({"kind": "embedded", "path": "/data/store.redb"});
+        let kept = snapshots(&serde_json::from_value(store).unwrap());
+        let Snapshots { directory, count } = kept.unwrap().unwrap();
+        assert_eq!((directory, count), ("/data/snapshots".into(), 7));
+    }
 }

@@ -243,6 +243,7 @@ restore_with_the_playbook() {
   lose_history
   refused "no controller is left" site.yml -e "longspan_package=$package"
   play "${restore[@]}"
+  accept_loss
   restored after-everything
   step "restore the machines of all controllers and etcd, and the database"
 

@@ -6,6 +6,7 @@ use longspan_api::{EdgeLoad, NodeNet};
 use longspan_proto::{
     control::{self, FromNode, from_node},
     ids::{BootId, Generation, Net, NodeId, Room, RoomName, Stream, Tenant},
+    safeguards::PARTS,
     wire::Role,
 };
 use longspan_routing::{Condition, Report};
@@ -128,6 +129,7 @@ pub fn join(join: control::Join) -> Parsed<Join> {
         carries: join.carries,
         snapshot: join.snapshot,
         store: join.store,
+        sealed: list("join.sealed", join.sealed, PARTS, Ok)?,
         disk: join.disk,
         groups: list("join.groups", join.groups, MAX_GROUPS, held_group)?,
         caller: Caller::default(),
@@ -205,6 +207,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
             NodeMessage::Status(status, groups, moves, policies)
         }
         M::Answer(answer) => NodeMessage::Answer(Box::new(answer)),
+        M::Sealed(sealed) => NodeMessage::Sealed(list("sealed", sealed.parts, PARTS, Ok)?),
         M::Traced(traced) => {
             let tracks = list("traced.tracks", traced.tracks, MAX_TRACED, traced_track)?;
             NodeMessage::Traced(traced.id, tracks)

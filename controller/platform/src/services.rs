@@ -152,6 +152,7 @@ impl Services {
                 self.database.run(),
                 self.classes.run(&self.logs),
                 self.continue_erasures(),
+                self.watch_restores(),
                 self.report_limits(),
                 self.rooms.record_use(),
                 self.logs.hold_prepared(),

@@ -30,6 +30,7 @@ use longspan_platform::{
 use longspan_proto::backoff::Backoff;
 use longspan_proto::{
     ids::{Generation, RoomName, Stream},
+    safeguards::Seal,
     wire::ticket::Signer,
 };
 use tokio::sync::{mpsc, oneshot, watch};
@@ -217,6 +218,7 @@ pub struct Driver {
     platform: Option<(Arc<Settings>, enrolment::Shared)>,
     services: watch::Sender<Option<Arc<Services>>>,
     ticket_signer: Option<Arc<Signer>>,
+    seal: Option<Arc<Seal>>,
 }
 
 impl Driver {
@@ -250,6 +252,7 @@ impl Driver {
             platform: None,
             services,
             ticket_signer: None,
+            seal: None,
         };
         (driver, handle)
     }
@@ -257,6 +260,11 @@ impl Driver {
     /// Gives edges tickets for their rooms, signed with this secret, and has relays demand them.
     pub fn sign_tickets(&mut self, secret: &[u8]) {
         self.ticket_signer = Signer::from_secret(secret).map(Arc::new);
+    }
+
+    /// Gives relays sealed copies of what restricts somebody.
+    pub fn seal_safeguards(&mut self, seal: Seal) {
+        self.seal = Some(Arc::new(seal));
     }
 
     /// Runs the platform's services during each term.

@@ -119,6 +119,9 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
     if let Some(signer) = &driver.ticket_signer {
         state.sign_tickets(signer.clone());
     }
+    if let Some(seal) = &driver.seal {
+        state.seal_safeguards(seal.clone());
+    }
     let feed = driver.backbone.events.clone();
     let leader = Leader::new(driver.store.clone(), move |event| {
         events::publish(&feed, event)

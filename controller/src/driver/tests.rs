@@ -308,6 +308,7 @@ fn new_node(id: &str, role: Role) -> Join {
         held: None,
         streams: Vec::new(),
         carries: false,
+        sealed: Vec::new(),
         snapshot: 0,
         store: None,
         disk: 0,

@@ -274,7 +274,7 @@ pub async fn list_restrictions(
 
 /// Remove a participant
 ///
-/// Closes the identity's sessions, and for 30 days refuses its tokens that were issued before (`iat`, or else
+/// Closes the identity's sessions, and until an unban refuses its tokens that were issued before (`iat`, or else
 /// `nbf`) or have neither claim. A new token is accepted.
 #[utoipa::path(post, path = "/rooms/{room}/participants/{identity}/remove", params(ParticipantPath, TenantQuery),
     request_body = Option<ParticipantRequest>, responses((status = OK, body = Applied)))]

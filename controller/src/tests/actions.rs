@@ -276,3 +276,35 @@ async fn what_was_removed_or_erased_does_not_return() {
     assert_eq!(controller.count_stored("/identities/", "").await, 0);
     assert_eq!(controller.count_stored("/audit/", "pupil-").await, 0);
 }
+
+#[tokio::test]
+async fn a_late_ban_does_not_restore_an_identity_whose_erasure_is_complete_and_no_longer_listed() {
+    let (controller, at_ms) = (Running::embedded().await, unix_ms());
+    controller.succeed("/rooms", json!({"room": "math"})).await;
+    controller
+        .succeed("/participants/erase", json!({"identity": "pupil-1"}))
+        .await;
+    let is_forgotten = async || controller.count_stored("/v1/erasures/", "pupil-1").await == 0;
+    eventually("the erasure is complete", is_forgotten).await;
+    let store = &controller.handle.store;
+    let prefix = format!("{}erasures/", longspan_store::ROOT);
+    let listed = store.read(&prefix, None).await.unwrap().entries;
+    let writes = vec![longspan_store::Write::Delete(listed[0].key.to_string())];
+    let compares = Vec::new();
+    store
+        .commit(longspan_store::Txn { compares, writes })
+        .await
+        .unwrap();
+
+    controller
+        .deliver([ban("pupil-1", at_ms), ban("pupil-2", at_ms)])
+        .await;
+    let restricted = controller.restricted().await;
+    assert_eq!(
+        (restricted.len(), &restricted[0]["identity"]),
+        (1, &json!("pupil-2"))
+    );
+    for key in ["/audit/", "/tombstones/"] {
+        assert_eq!(controller.count_stored(key, "pupil-1").await, 0);
+    }
+}

@@ -32,6 +32,7 @@ const UNAUDITED_KINDS: &[&str] = &[
     "usage of a day",
     "recording directory",
     "retention clock",
+    "tombstone",
 ];
 
 /// Routes that the script leaves out, and why.

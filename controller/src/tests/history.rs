@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use longspan_clock::unix_ms;
 use longspan_store::{ROOT, Store, Txn, Write, archive::Setting, decode, embedded::Embedded};
+use longspan_tests::eventually;
 use serde_json::{Value, json};
 
 use super::Running;
@@ -11,13 +12,17 @@ use super::Running;
 const CLASS: &str = "/api/v1/classes/cls-1a2bf62ebe40bbe29f20301";
 
 async fn start(dir: &std::path::Path) -> Running {
+    start_with(dir, Vec::new()).await
+}
+
+async fn start_with(dir: &std::path::Path, more: Vec<Write>) -> Running {
     let store: Arc<dyn Store> = Arc::new(Embedded::open(&dir.join("store")).await.unwrap());
     let stored: BTreeMap<String, Value> =
         serde_json::from_str(include_str!("history-v1.json")).unwrap();
     let writes = stored
         .iter()
         .map(|(key, value)| Write::put(format!("{ROOT}{key}"), value.to_string()));
-    let (compares, writes) = (Vec::new(), writes.collect());
+    let (compares, writes) = (Vec::new(), writes.chain(more).collect());
     store.commit(Txn { compares, writes }).await.unwrap();
     Running::on(Some(store), |_| {}).await
 }
@@ -91,4 +96,33 @@ async fn a_crowded_backbone_deletes_the_recording_policies_of_rooms_that_are_ove
             Value::Null
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_is_repeated_when_a_restore_has_brought_the_identity_back() {
+    let [dir, restored_dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let controller = start(dir.path()).await;
+    let erase = json!({"identity": "anna"});
+    let (status, reply) = controller.post("/api/v1/participants/erase", erase).await;
+    assert_eq!(status, 200, "{reply}");
+    let read = async |controller: &Running, prefix: &str| {
+        let prefix = format!("{ROOT}{prefix}");
+        let read = controller.handle.store.read(&prefix, None).await;
+        read.unwrap().entries
+    };
+    let mut kept = read(&controller, "platform/tombstones/").await;
+    kept.extend(read(&controller, "platform/vault").await);
+    let kept = kept
+        .iter()
+        .map(|entry| Write::put(entry.key.to_string(), entry.value.to_string()));
+
+    // The history of the fixture has the identity again, and the mark is that of a restored database.
+    let mark = json!({"v": 1, "written_ms": 1, "lost": [1, 2]}).to_string();
+    let mark = Write::put(format!("{ROOT}platform/database-mark"), mark);
+    let restored = start_with(restored_dir.path(), kept.chain([mark]).collect()).await;
+    eventually("the identity is erased again", async || {
+        let lists = read(&restored, "class-history/attendance/").await;
+        !lists[0].value.contains("anna")
+    })
+    .await;
 }

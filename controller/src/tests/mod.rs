@@ -65,6 +65,7 @@ impl Running {
             http_listen: any,
             https_listen: None,
             store,
+            snapshots: None,
             tls: None,
             admin_token: TOKEN.into(),
             clear_leases: false,

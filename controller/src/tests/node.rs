@@ -236,6 +236,7 @@ impl Node {
                 .extend(snapshot.entries.into_iter().map(|entry| entry.key)),
             ToNodeMessage::Moves(_)
             | ToNodeMessage::Policies(_)
+            | ToNodeMessage::Sealed(_)
             | ToNodeMessage::Tenancy(_)
             | ToNodeMessage::Ticket(_)
             | ToNodeMessage::Keyring(_)

@@ -487,11 +487,10 @@ impl Auth {
                 Err(Denied::Missing)
             };
         };
-        let era = self.stored.read().era;
         let read = |key: &Key| (key.id.clone(), key.tenant.clone(), key.fingerprint);
         let (claims, (id, bound, key)) = self.verify(token, read)?;
         let bound = bound.or_else(|| self.stored.read().tenant_of_file_key(&id));
-        Auth::grant(claims, bound, Signer::key(era, key), room, verb, now)
+        Auth::grant(claims, bound, Signer::Key(key), room, verb, now)
     }
 
     /// The tenant to which this edge is confined.
@@ -514,7 +513,7 @@ impl Auth {
         now: u64,
     ) -> Result<Access, Denied> {
         let claims = dangerous::insecure_decode_claims(token).map_err(unreadable)?;
-        let signer = Signer::unknown(self.stored.read().era, token);
+        let signer = Signer::AtController(token.into());
         Auth::grant(claims, self.tenant(), signer, room, verb, now)
     }
 

@@ -59,6 +59,11 @@ impl Verifier {
         let saved = disk.as_ref().and_then(SavedKeys::load);
         if let Some(saved) = &saved {
             auth.set_keyring(&saved.revocations());
+            let age = Duration::from_millis(unix_ms().saturating_sub(saved.confirmed_ms));
+            // A copy without its secrets would hide those that the store still has.
+            if age < node.knowledge().max_age && *saved != saved.clone().without_secrets() {
+                node.restore_keys(saved.keyring.clone());
+            }
         }
         let shared_key = saved.as_ref().map(|it| it.shared_key.clone());
         Verifier {
@@ -152,26 +157,21 @@ impl Verifier {
 
     /// Completes when a key no longer signs for a tenant.
     pub async fn revoked(&self, signer: &Signer, tenant: &Tenant) -> Denied {
-        let (mut signers, mut valid_in) = (self.auth.signers.subscribe(), signer.era);
+        let mut signers = self.auth.signers.subscribe();
         loop {
-            let (era, mut is_valid) = {
-                let signers = signers.borrow_and_update();
-                (signers.era, signers.has(signer, tenant))
-            };
-            if let Some(token) = &signer.token {
-                let ask = controller::verify_token(&self.node, token);
-                match Box::pin(self.verdicts.check(token, ask)).await {
-                    Err(Denied::KeysUnavailable) => {
+            let is_valid = match signer {
+                Signer::Key(key) => signers.borrow().has(*key, tenant),
+                Signer::AtController(token) => {
+                    let ask = controller::verify_token(&self.node, token);
+                    let verdict = Box::pin(self.verdicts.check(token, ask)).await;
+                    if verdict == Err(Denied::KeysUnavailable) {
                         sleep(RECONNECT_WAIT).await;
                         continue;
                     }
-                    verdict => is_valid = verdict.is_ok(),
+                    verdict.is_ok()
                 }
-            }
-            // A store that was restored has a new era, and may lack keys that nobody has revoked.
-            if is_valid {
-                valid_in = era;
-            } else if era == valid_in {
+            };
+            if !is_valid {
                 return Denied::Invalid("its key was revoked".to_owned());
             }
             // `auth` has the sender.

@@ -1,4 +1,4 @@
-//! Sessions end when the key of their token is revoked, and not when a store has lost it.
+//! Sessions end when the key of their token is revoked.
 
 use futures_util::{FutureExt, future::join_all};
 use http_body_util::BodyExt;
@@ -20,7 +20,7 @@ fn signed_by(key: &str) -> String {
 }
 
 /// Returns when the edge uses these keys. The last one must be new.
-async fn send_keys(edge: &Backbone, era: u32, ids: &[&str]) {
+async fn send_keys(edge: &Backbone, ids: &[&str]) {
     let key = |id: &&str| UserKey {
         id: (*id).into(),
         tenant: "default".into(),
@@ -29,7 +29,6 @@ async fn send_keys(edge: &Backbone, era: u32, ids: &[&str]) {
     };
     edge.controller.send(Message::Keyring(Keyring {
         keys: ids.iter().map(key).collect(),
-        era,
         ..Keyring::default()
     }));
     let newest = signed_by(ids.last().unwrap());
@@ -39,7 +38,7 @@ async fn send_keys(edge: &Backbone, era: u32, ids: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn viewers_and_publishers_leave_when_their_key_is_revoked() {
     let edge = Backbone::with(false, Limits::default()).await;
-    send_keys(&edge, 1, &["leaked"]).await;
+    send_keys(&edge, &["leaked"]).await;
     let (teacher, thief) = (token("ms-li", json!({})), signed_by("leaked"));
     let _teacher = publish(&edge.rtmp(&format!("math/teacher?token={teacher}")));
     let playlist = |token| format!("/hls/math/teacher/index.m3u8?token={token}");
@@ -61,7 +60,7 @@ async fn viewers_and_publishers_leave_when_their_key_is_revoked() {
     let mut publisher = Client::publish(&edge, "live", &format!("math/anna?token={thief}")).await;
     assert_eq!(publisher.status().await.0, "NetStream.Publish.Start");
 
-    send_keys(&edge, 1, &["next"]).await;
+    send_keys(&edge, &["next"]).await;
     let (_, why) = publisher.status().await;
     assert!(why.contains("its key was revoked"), "{why}");
     within("the responses end", bodies).await;
@@ -70,36 +69,16 @@ async fn viewers_and_publishers_leave_when_their_key_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_a_restored_store_lacks_is_not_revoked() {
+async fn a_session_ends_only_when_its_own_key_is_gone() {
     let edge = Backbone::with(false, Limits::default()).await;
-    send_keys(&edge, 1, &["kept", "lost"]).await;
-    let ended = async |key| {
-        edge.admit(&signed_by(key), None)
-            .await
-            .unwrap()
-            .ended()
-            .boxed()
-    };
-    let (mut kept, mut lost, mut of_file) = (
-        ended("kept").await,
-        ended("lost").await,
-        ended("school").await,
-    );
-    send_keys(&edge, 2, &["kept", "second"]).await;
-    assert_eq!((&mut kept).now_or_never(), None);
-    send_keys(&edge, 2, &["third"]).await;
-    assert_eq!(within("it ends", kept).await.slug(), "token_invalid");
-    assert_eq!(
-        ((&mut lost).now_or_never(), (&mut of_file).now_or_never()),
-        (None, None)
-    );
+    let permit = edge.admit(&signed_by("school"), None).await.unwrap();
+    let mut ended = permit.ended().boxed();
+    send_keys(&edge, &["first"]).await;
+    send_keys(&edge, &["second"]).await;
+    assert_eq!((&mut ended).now_or_never(), None);
 
     let mut auth = auth_config(false);
-    auth.jwt_keys = [("other".to_owned(), SECRET.to_owned())].into();
+    auth.jwt_keys.insert("school".to_owned(), SECRET.to_uppercase());
     edge.edge.change_auth(&auth, None).unwrap();
-    within(
-        "a key that is removed from the file ends its sessions",
-        of_file,
-    )
-    .await;
+    assert_eq!(within("it ends", ended).await.slug(), "token_invalid");
 }

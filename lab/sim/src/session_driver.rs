@@ -190,7 +190,7 @@ impl World {
                     _ => {}
                 },
                 Output::StatusDue => self.report_status(node),
-                Output::Warning(..) => {}
+                Output::Warning(..) | Output::SaveStore(_) | Output::SaveSealed(_) => {}
             }
         }
     }

@@ -16,6 +16,8 @@ pub struct AutonomyStatus {
     pub snapshot_max_age_s: u64,
     /// For how much longer classes can start without a controller.
     pub remaining_s: u64,
+    /// The store has lost changes, and no operator has accepted that. Until then new classes need a controller.
+    pub is_store_unaccepted: bool,
     /// At an edge: the relays whose registries answer.
     pub reached_registries: Vec<String>,
     /// Those that do not.
@@ -73,7 +75,11 @@ pub(super) fn status(cx: &Context, edge: &Edge, registry: &Registry) -> Autonomy
         has_controller: cx.contact.has_session,
         snapshot_age_s: knowledge.age.map(|age| age.as_secs()),
         snapshot_max_age_s: knowledge.max_age.as_secs(),
-        remaining_s: knowledge.remaining().as_secs(),
+        remaining_s: match cx.contact.is_store_doubtful {
+            true => 0,
+            false => knowledge.remaining().as_secs(),
+        },
+        is_store_unaccepted: cx.contact.is_store_doubtful,
         reached_registries: edge.reached.iter().map(ToString::to_string).collect(),
         unreached_registries: edge
             .called

@@ -550,3 +550,27 @@ fn a_recording_stays_stopped_when_its_stop_is_dropped_before_its_start() {
     act(&mut country, A, 3, Change::StartRecording("rec-2".into()));
     assert_eq!(shown(), ["rec-2"; 2]);
 }
+
+#[test]
+fn only_running_classes_go_on_while_a_lost_store_is_restored() {
+    let mut country = Country::with_leader(1);
+    let _student = country.watch(A, "t/math");
+    country.input(A, Input::StoreDoubtful(true));
+    country.nodes[A].1.update(RoomState {
+        tenant: "t".into(),
+        room: "math".into(),
+        revision: 1 << 48,
+        media_ticket: terms(),
+        messages_ticket: terms(),
+        ..Default::default()
+    });
+    country.input(A, Input::Session(false));
+    country.wait(10);
+    country.publish(A, "teacher");
+    assert!(matches!(
+        country.claim(A, "t/art", "teacher"),
+        Some(Err(ClaimError::Unavailable(_)))
+    ));
+    let status = country.nodes[A].0.status(country.now);
+    assert!(status.is_store_unaccepted && status.remaining_s == 0);
+}

@@ -44,6 +44,8 @@ pub(crate) struct Client {
     pub(crate) controllers: Controllers,
     pub(crate) own_address: OwnAddress,
     pub(super) last_good: LastGood,
+    /// An edge's keys from its last run, until the session takes them.
+    pub saved_keys: Mutex<Option<longspan_proto::control::Keyring>>,
     pub(super) current: watch::Sender<Option<Session>>,
     /// Why there is no session, for operators.
     pub(super) error: watch::Sender<String>,
@@ -60,6 +62,7 @@ impl Client {
         Ok(Client {
             controllers: Controllers::new(config)?,
             own_address: OwnAddress::new(),
+            saved_keys: Mutex::default(),
             last_good: LastGood::new(config.data_dir.as_deref()),
             current: watch::Sender::new(None),
             error: watch::Sender::new("no controller has been contacted yet".into()),

@@ -241,6 +241,8 @@ fn carry_out(
                 shared.control.last_good.keep_table(&table);
                 shared.routes.send_replace(table);
             }
+            Output::SaveStore(store) => shared.control.last_good.keep_store(&store),
+            Output::SaveSealed(parts) => shared.control.last_good.keep_sealed(&parts),
             Output::Warning(subject, warning) => shared.set_warning(subject, warning),
             Output::StatusDue => {
                 session.report_status(shared.engine.clock().now(), || status::status(shared))
@@ -306,6 +308,7 @@ fn apply(
         }
         // The session has used these.
         to_node::Message::Welcome(_)
+        | to_node::Message::Sealed(_)
         | to_node::Message::Table(_)
         | to_node::Message::Directory(_)
         | to_node::Message::DirectoryPart(_)

@@ -1,4 +1,5 @@
-//! The last good table and directory, kept on disk so that a node starts without a controller.
+//! The last good table and directory, kept on disk so that a node starts without a controller. Also what it
+//! knows of the store, so that a loss relaxes nothing.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -14,7 +15,9 @@ use longspan_topology::{encoding, routes::Routes};
 use parking_lot::Mutex;
 use prost::Message;
 
-/// Two files in the data directory; without one nothing is kept.
+use crate::registries::disk;
+
+/// Files in the data directory; without one nothing is kept.
 pub(crate) struct LastGood {
     dir: Option<PathBuf>,
     pending: Arc<Pending>,
@@ -32,6 +35,9 @@ struct Pending {
 /// Not `table.pb`: files of that name have an older format, which would decode as an empty table.
 const TABLE: &str = "routes.pb";
 const DIRECTORY: &str = "directory.pb";
+/// These two have the format of the [snapshot's files](disk).
+const STORE: &str = "store-state.bin";
+const SEALED: &str = "safeguards.bin";
 
 impl LastGood {
     pub fn new(dir: Option<&Path>) -> LastGood {
@@ -41,9 +47,26 @@ impl LastGood {
         }
     }
 
-    /// Reads both files. One that cannot be read is logged and treated as missing.
+    /// Reads the directory and the table. One that cannot be read is logged and treated as missing.
     pub fn load(&self) -> (Option<control::Directory>, Option<control::Table>) {
         (self.read(DIRECTORY), self.read(TABLE))
+    }
+
+    /// Reads the store's state and the sealed parts in the same way.
+    pub fn load_safeguards(&self) -> (Option<control::StoreState>, control::SealedParts) {
+        let Some(dir) = &self.dir else {
+            return Default::default();
+        };
+        let sealed = disk::read(&dir.join(SEALED));
+        (disk::read(&dir.join(STORE)), sealed.unwrap_or_default())
+    }
+
+    pub fn keep_store(&self, store: &control::StoreState) {
+        self.write(STORE, disk::encode_file(store));
+    }
+
+    pub fn keep_sealed(&self, parts: &control::SealedParts) {
+        self.write(SEALED, disk::encode_file(parts));
     }
 
     /// The age of the table's file; zero if there is none.
@@ -103,5 +126,29 @@ impl LastGood {
                 Err(_) => {}
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn safeguards_of_version_1_open() {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/registries/fixture");
+        let (store, sealed) = LastGood::new(Some(&dir)).load_safeguards();
+        let expected = control::StoreState {
+            era: 1,
+            election: 2,
+            audit: 3,
+            is_unaccepted: true,
+        };
+        assert_eq!(store, Some(expected));
+        let part = control::SealedPart {
+            number: 4,
+            revision: 5,
+            sealed: "x".into(),
+        };
+        assert_eq!(sealed.parts, [part]);
     }
 }

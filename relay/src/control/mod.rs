@@ -6,7 +6,7 @@
 //!   silent one; `tunnel`: leads through the mesh where there is no direct one.
 //! * `queries`: requests of the controller.
 //! * `own_address`: where others reach this node, if its configuration does not say it.
-//! * `last_good`: the table and the directory on disk; `status`: what the node reports of itself.
+//! * `last_good`: what the node keeps of its session on disk; `status`: what the node reports of itself.
 
 mod advertise;
 pub(crate) mod client;
@@ -44,6 +44,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     };
     let me = (shared.config.node.clone(), shared.config.role);
     let mut session = session::Session::new(me, shared.rooms.clone(), saved);
+    let (store, sealed) = client.last_good.load_safeguards();
+    session.restore(store, sealed, client.saved_keys.lock().take());
     let mut answer_timeout = AnswerTimeout::default();
     let mut is_known_lost = false;
     let mut is_known_too_old = false;

@@ -288,6 +288,11 @@ impl Handle {
         let _ = self.shared.message_handler.set(Box::new(handler));
     }
 
+    /// Sets the users' keys of the last run, which stay in force if the store has lost changes. Call it before the node runs.
+    pub fn restore_keys(&self, keyring: longspan_proto::control::Keyring) {
+        *self.shared.control.saved_keys.lock() = Some(keyring);
+    }
+
     /// Whether the node has a session with a controller.
     pub fn has_controller(&self) -> bool {
         self.shared.control.state().is_ok()

@@ -114,12 +114,12 @@ impl Disk {
 }
 
 fn write(path: &Path, message: &impl Message) -> io::Result<()> {
+    longspan_files::replace(path, &encode_file(message), Readers::Owner)
+}
+
+pub(crate) fn encode_file(message: &impl Message) -> Vec<u8> {
     let body = message.encode_to_vec();
-    longspan_files::replace(
-        path,
-        &[&[VERSION], digest(&SHA256, &body).as_ref(), &body].concat(),
-        Readers::Owner,
-    )
+    [&[VERSION], digest(&SHA256, &body).as_ref(), &body].concat()
 }
 
 /// The message in a file of saved state.
@@ -132,7 +132,7 @@ pub fn decode_file<M: Message + Default>(file: &[u8]) -> io::Result<M> {
     }
 }
 
-fn read<M: Message + Default>(path: &Path) -> Option<M> {
+pub(crate) fn read<M: Message + Default>(path: &Path) -> Option<M> {
     let read = fs::read(path).and_then(|file| decode_file(&file));
     if let Err(error) = &read
         && error.kind() != io::ErrorKind::NotFound

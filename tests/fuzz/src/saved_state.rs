@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use longspan_proto::{
-    control::{RoomActions, Snapshot, StoredEvents},
+    control::{RoomActions, SealedParts, Snapshot, StoredEvents},
     ids::NodeId,
+    safeguards::Seal,
 };
 use longspan_relay::{
     autonomy::{Autonomy, Now, Saved},
@@ -25,6 +26,9 @@ pub fn run(input: &[u8]) {
     let once = restart(saved);
     assert_eq!(restart(once.clone()), once);
 
+    for part in SealedParts::decode(input).unwrap_or_default().parts {
+        assert_eq!(Seal::new([&b"secret"[..]]).open(&part), None);
+    }
     if let Ok(stored) = StoredEvents::decode(input) {
         Reporter::restore(node, stored).request();
     }

@@ -27,6 +27,7 @@ longspan_database_ca: ""
 longspan_database_countries: []
 longspan_backup_folder: "{{ playbook_dir }}/backups"
 longspan_backup: ""
+longspan_etcd_snapshots: 7
 longspan_restore_anyway: false
 longspan_restore_history_anyway: false
 longspan_remove: ""

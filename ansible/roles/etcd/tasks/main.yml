@@ -51,3 +51,6 @@
     name: etcd
     enabled: true
     state: started
+
+- name: Schedule daily snapshots
+  ansible.builtin.import_tasks: snapshots.yml

@@ -21,8 +21,19 @@
     enabled: false
   ignore_unreachable: true
 
+- name: Stop the daily snapshots
+  ansible.builtin.systemd:
+    name: longspan-etcd-snapshot.timer
+    state: stopped
+    enabled: false
+  register: longspan_timer
+  # An earlier release of the playbooks has installed none.
+  failed_when: longspan_timer is failed and 'Could not find' not in longspan_timer.msg
+  ignore_unreachable: true
+
 - name: Remove the data
   ansible.builtin.file:
-    path: /var/lib/etcd/default
+    path: "{{ item }}"
     state: absent
+  loop: [/var/lib/etcd/default, /var/lib/longspan-etcd-snapshots]
   ignore_unreachable: true

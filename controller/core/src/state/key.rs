@@ -17,6 +17,8 @@ pub(super) const CDN: &[&str] = &[
 ];
 pub(super) const PREPARED: &[&str] = &["platform/tenants/{}/rooms/{}/prepared"];
 pub(super) const GENERATION_FLOOR: &[&str] = &["platform/generation-floor"];
+/// The keys of what the platform remembers of erasures.
+pub const TOMBSTONE: &[&str] = &["platform/tombstones/{}"];
 const STORE_LOSS: &[&str] = &["platform/store-loss"];
 pub(super) const VERSION: &[&str] = &["platform/version"];
 pub(super) const TARIFF: &[&str] = &["platform/tariffs/{}"];
@@ -93,6 +95,8 @@ pub enum PlatformKey {
     GenerationFloor,
     /// The last time that the store has lost changes.
     StoreLoss,
+    /// What is remembered of an erasure, by its ID.
+    Tombstone(String),
     /// A net's tariff.
     Tariff(Net),
     /// The backbone's version.
@@ -205,6 +209,18 @@ impl fmt::Display for Link {
 const ALL_NETS: &str = "*";
 
 impl Key {
+    /// Whether the resource restricts somebody or records an erasure, and so stays in force when the store loses it.
+    pub(crate) fn is_safeguard(&self) -> bool {
+        use PlatformKey::{Restriction, Tenant, Tombstone};
+        matches!(
+            self,
+            Key::Revoked(_)
+                | Key::Policy(_)
+                | Key::Class(_)
+                | Key::Platform(Tenant(_) | Restriction(_) | Tombstone(_))
+        )
+    }
+
     /// Parses a key. `None`: none of these (`era`, `audit/…`, foreign keys).
     pub fn parse(key: &str) -> Option<Key> {
         let parts: Vec<&str> = key.strip_prefix(ROOT)?.split('/').collect();
@@ -261,6 +277,7 @@ impl Key {
                         parse_key(GENERATION_FLOOR, key).map(|()| PlatformKey::GenerationFloor)
                     })
                     .or_else(|| parse_key(STORE_LOSS, key).map(|()| PlatformKey::StoreLoss))
+                    .or_else(|| parse_key(TOMBSTONE, key).map(PlatformKey::Tombstone))
                     .or_else(|| parse_key(VERSION, key).map(|()| PlatformKey::Version))
                     .or_else(|| parse_key(TARIFF, key).map(PlatformKey::Tariff))?,
             ),
@@ -318,6 +335,7 @@ impl fmt::Display for Key {
                 PlatformKey::Prepared(id) => format_key(PREPARED, id),
                 PlatformKey::GenerationFloor => format_key(GENERATION_FLOOR, &()),
                 PlatformKey::StoreLoss => format_key(STORE_LOSS, &()),
+                PlatformKey::Tombstone(id) => format_key(TOMBSTONE, id),
                 PlatformKey::Version => format_key(VERSION, &()),
                 PlatformKey::Tariff(id) => format_key(TARIFF, id),
             }),

@@ -142,7 +142,7 @@ mod traces;
 
 use std::sync::Arc;
 
-use longspan_proto::{time::Time, wire::ticket::Signer};
+use longspan_proto::{safeguards::Seal, time::Time, wire::ticket::Signer};
 use longspan_routing::Router;
 
 use self::{
@@ -331,6 +331,11 @@ impl State {
     /// Signs room tickets from now on, and has relays demand them.
     pub fn sign_tickets(&mut self, signer: Arc<Signer>) {
         self.delivery.set_signer(signer);
+    }
+
+    /// Gives relays sealed copies of what restricts somebody, and accepts those back after a loss.
+    pub fn seal_safeguards(&mut self, seal: Arc<Seal>) {
+        self.delivery.sealed.set_seal(seal);
     }
 
     /// Removes expired nodes, places rooms that are not placed yet, and deletes idle rooms, reset

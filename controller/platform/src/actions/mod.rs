@@ -34,7 +34,7 @@ use crate::{
 };
 
 const DAY_MS: u64 = 24 * 3_600_000;
-/// An action whose time differs by more from the leader's is dropped, in ms. A removal lasts as long.
+/// An action whose time differs by more from the leader's is dropped, in ms.
 const ACCEPTED_MS: u64 = 30 * DAY_MS;
 
 /// Stands for a name in the audit log.
@@ -72,7 +72,7 @@ struct Late<'a> {
     /// Not in the future.
     at_ms: u64,
     known: Details,
-    /// The identities that were erased since. That of a complete erasure is empty, and may have been any.
+    /// The identities that were erased since. That of a complete erasure is empty, unless the action restricts it.
     erased: Vec<String>,
     /// Another class has begun since.
     is_superseded: bool,
@@ -159,11 +159,19 @@ impl Actions {
         let (at_ms, name) = (action.at_ms.min(now_ms), room.clone());
         let view = (self.cx.backbone).inspect(move |state| query::view_room(state, &name));
         let view = view.await?;
+        let suspects: &[&str] = match change {
+            Change::Restrict(restriction) => &[&restriction.identity],
+            _ => &[],
+        };
         let erasures = match self.tenants.get(&room.tenant).await {
-            Ok(tenant) if tenant.created_ms <= at_ms => self.erasures.since(&room, at_ms).await?,
+            Ok(tenant) if tenant.created_ms <= at_ms => {
+                self.erasures.since(&room, at_ms, suspects).await?
+            }
             Ok(_) => return Err(invalid("it is older than its tenant")),
             // A key from a file signs for tenants that were never created. A removed one has an erasure.
-            Err(Error::NotFound(_)) if view.is_some() => self.erasures.since(&room, 0).await?,
+            Err(Error::NotFound(_)) if view.is_some() => {
+                self.erasures.since(&room, 0, suspects).await?
+            }
             Err(why) => return Err(why),
         };
         let erased: Option<Vec<_>> = erasures.into_iter().map(|it| it.identity).collect();

@@ -93,6 +93,26 @@ impl Classes {
         Ok(api::Classes { classes, next })
     }
 
+    /// Calls `visit` with each identity in the stored attendance of a scope.
+    pub(crate) async fn visit_identities(
+        &self,
+        mut scope: Query,
+        mut visit: impl FnMut(&str),
+    ) -> Result<(), Error> {
+        /// The lists that are read at once.
+        const PAGE: usize = 100;
+        loop {
+            let lists = self.attendance.list(scope.clone(), PAGE, |_| true).await?;
+            for visitor in lists.iter().flat_map(|(_, list)| &list.visitors) {
+                visit(&visitor.0);
+            }
+            let Some((last, _)) = lists.get(PAGE - 1) else {
+                return Ok(());
+            };
+            scope = scope.below(Some(last));
+        }
+    }
+
     /// A class of this tenant, or of any.
     async fn find(&self, id: &str, tenant: Option<&Tenant>) -> Result<Arc<Class>, Error> {
         let found = self

@@ -45,7 +45,8 @@ const OF_ALL: [(&str, &str); 5] = [
     ),
     (
         "backups",
-        "backups of the store, of the database and of nodes' disks, and databases and nodes that were removed with their data",
+        "the store's daily snapshots until they are replaced (by default after 7 days), other backups, and databases and \
+         nodes that were removed with their data; history that a restore brings back is erased again",
     ),
 ];
 
@@ -75,8 +76,8 @@ impl Services {
                 ),
                 (
                     "restrictions",
-                    "a ban, removal or permission keeps the identity until it expires; lift it with longspan \
-                     participant unban or reset",
+                    "a ban, removal or permission keeps the identity; lift it with longspan participant unban or \
+                     reset",
                     restricted.collect(),
                 ),
                 (

@@ -3,13 +3,15 @@
 //! An erasure is stored with the change that causes it (`Erasures::plan`), and is pending until all have applied it.
 //!
 //! * `resource`: what is stored; `requests`: removes rooms and erases participants; `kept`: what that cannot change.
-//! * `progress`: applies erasures. `empty_start`: clears a room for a new class.
+//! * `progress`: applies erasures; `tombstone`: remembers them, and repeats them after a restore.
+//! * `empty_start`: clears a room for a new class.
 
 mod empty_start;
 mod kept;
 mod progress;
 mod requests;
 mod resource;
+mod tombstone;
 
 use std::collections::BTreeMap;
 
@@ -18,31 +20,38 @@ use longspan_proto::{
     ids::{RoomName, Tenant},
     text::hex,
 };
-use longspan_store::{Collection, Transaction, archive::Archive};
+use longspan_store::{Collection, Transaction};
 use longspan_telemetry::Row;
 
 pub use self::resource::Scope;
-use self::resource::{Erasure, PENDING};
+use self::{
+    resource::{Erasure, PENDING},
+    tombstone::{Hasher, Tombstone},
+};
 use crate::{Error, context::Context, secrets::random};
 
 /// See the [module](self).
 #[derive(Clone)]
 pub struct Erasures {
     all: Collection<Erasure>,
-    archive: Archive,
+    tombstones: Collection<Tombstone>,
+    cx: Context,
 }
 
 impl Erasures {
     pub(crate) fn new(cx: &Context) -> Erasures {
-        let (all, archive) = (cx.leader.collection(), cx.archive.clone());
-        Erasures { all, archive }
+        Erasures {
+            all: cx.leader.collection(),
+            tombstones: cx.leader.collection(),
+            cx: cx.clone(),
+        }
     }
 
     /// Adds an erasure to a transaction, and returns its ID. Every erasure is created here. The caller adds the audit
     /// record.
     pub(crate) fn plan(&self, tx: &mut Transaction, scope: Scope) -> Result<String, Error> {
-        let id = format!("er-{:011x}{}", scope.before_ms, hex(&random::<3>()?));
-        self.archive.erase(tx, &id, &scope.history())?;
+        let id = new_id(&scope)?;
+        self.cx.archive.erase(tx, &id, &scope.history())?;
         let erasure = Erasure::new(scope);
         match erasure.kind() {
             api::ErasureKind::Tenant => self.all.put_beyond_limit(tx, &id, &erasure)?,
@@ -56,7 +65,7 @@ impl Erasures {
     async fn reserve(&self, scope: Scope) -> Result<Transaction, Error> {
         // A new leader may still be reading them.
         drop(self.all.read().await?);
-        drop(self.archive.erasures().read().await?);
+        drop(self.cx.archive.erasures().read().await?);
         let mut tx = Transaction::default();
         self.plan(&mut tx, scope)?;
         Ok(tx)
@@ -70,12 +79,45 @@ impl Erasures {
         Ok(pending.map(|(_, erasure)| erasure.scope.clone()).collect())
     }
 
-    /// The listed erasures that cover what a room had at this time (Unix ms), also the complete ones.
-    pub(crate) async fn since(&self, room: &RoomName, at_ms: u64) -> Result<Vec<Scope>, Error> {
-        let all = self.all.read().await?;
-        let own = all.of_tenant(Some(&room.tenant)).map(|(_, it)| &it.scope);
-        let covers = |it: &&Scope| at_ms < it.before_ms && it.message().covers_room(room);
-        Ok(own.filter(covers).cloned().collect())
+    /// The erasures that cover what a room had at this time (Unix ms). A complete erasure of a participant has its identity
+    /// if that is among `suspects`, and otherwise an empty one.
+    pub(crate) async fn since(
+        &self,
+        room: &RoomName,
+        at_ms: u64,
+        suspects: &[&str],
+    ) -> Result<Vec<Scope>, Error> {
+        let covers = |scope: &Scope| at_ms < scope.before_ms && scope.message().covers_room(room);
+        let mut scopes = BTreeMap::new();
+        for (id, erasure) in self.all.read().await?.of_tenant(Some(&room.tenant)) {
+            if covers(&erasure.scope) {
+                scopes.insert(id.clone(), erasure.scope.clone());
+            }
+        }
+        let remembered: Vec<_> = (self.tombstones.read().await?.find(&room.tenant))
+            .filter(|(_, tombstone)| at_ms < tombstone.before_ms && covers(&tombstone.scope(None)))
+            .map(|(id, tombstone)| (id.clone(), tombstone.clone()))
+            .collect();
+        let mut by_hash = BTreeMap::new();
+        if !remembered.is_empty() && !suspects.is_empty() {
+            let hasher = Hasher::new(&self.cx).await?;
+            by_hash.extend(
+                suspects
+                    .iter()
+                    .map(|name| (hasher.hash(&room.tenant, name), *name)),
+            );
+        }
+        for (id, tombstone) in remembered {
+            let hash = tombstone.identity_hash.as_ref();
+            let identity = hash.map(|hash| by_hash.get(hash).copied().unwrap_or_default());
+            if scopes
+                .get(&id)
+                .is_none_or(|listed| listed.identity.as_deref() == Some(""))
+            {
+                scopes.insert(id, tombstone.scope(identity));
+            }
+        }
+        Ok(scopes.into_values().collect())
     }
 
     /// See [`ErasedRooms`].
@@ -117,6 +159,15 @@ impl Erasures {
             ))
         })
     }
+}
+
+/// IDs sort by their cut-off.
+fn new_id(scope: &Scope) -> Result<String, Error> {
+    Ok(format!(
+        "er-{:011x}{}",
+        scope.before_ms,
+        hex(&random::<3>()?)
+    ))
 }
 
 /// The removed tenants and rooms whose records a node may still have: the latest cut-off for each label, Unix ms.

@@ -120,6 +120,16 @@ impl Services {
         }
     }
 
+    /// Repeats the erasures that a restore has undone, until it is dropped.
+    pub(crate) async fn watch_restores(&self) {
+        loop {
+            sleep(RETRY).await;
+            if let Err(why) = self.repeat_undone_erasures().await {
+                tracing::debug!(%why, "cannot repeat erasures");
+            }
+        }
+    }
+
     /// Those that no request is working on.
     fn due_erasures(&self) -> Vec<Attempt> {
         let Ok(all) = self.erasures.all.view() else {
@@ -304,7 +314,14 @@ impl Services {
             let author = self.cx.author(&format!("erasure {id}"));
             remove_policies(&self.cx, plan, &author, "removed").await?;
         }
+        let tombstone = match erasure.completed_ms {
+            None => self.erasures.tombstone(&erasure.scope).await?,
+            Some(_) => None,
+        };
         let stored = self.cx.change(|tx| {
+            if let Some(tombstone) = &tombstone {
+                self.erasures.remember(tx, id, tombstone)?;
+            }
             let current = self.erasures.all.get(tx, id)?;
             // Otherwise another attempt was faster.
             if let Some(mut current) = current.filter(|current| current == erasure) {

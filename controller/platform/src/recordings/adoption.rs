@@ -250,7 +250,7 @@ impl Recordings {
             Err(Error::NotFound(_)) => true,
             tenant => tenant?.created_ms > since_ms && name.tenant != Tenant::default_tenant(),
         };
-        let erasures = self.erasures.since(name, since_ms).await?;
+        let erasures = self.erasures.since(name, since_ms, &[]).await?;
         let identities: Option<_> = erasures.into_iter().map(|it| it.identity).collect();
         Ok(identities.filter(|_| !is_other_tenant))
     }

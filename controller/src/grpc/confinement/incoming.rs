@@ -44,6 +44,7 @@ pub fn join(scope: &TenantScope, join: Join) -> Join {
         held: None,
         streams: Vec::new(),
         carries: false,
+        sealed: Vec::new(),
         snapshot: 0,
         store: None,
         disk: 0,
@@ -77,6 +78,7 @@ pub fn incoming(tenant: &str, message: NodeMessage) -> Option<NodeMessage> {
             id: received.id,
             reply: received.reply.and_then(|reply| answer(tenant, reply)),
         }))),
+        NodeMessage::Sealed(_) => None,
         // These are about itself and its own links, or answer what it was asked.
         NodeMessage::Heartbeat
         | NodeMessage::Links(_)

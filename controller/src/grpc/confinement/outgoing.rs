@@ -150,7 +150,7 @@ pub fn node(node: Node) -> Node {
 /// The tenant's public keys.
 pub fn keyring(tenant: &str, mut all: Keyring) -> Keyring {
     (all.keys).retain(|it| it.tenant == tenant && matches!(it.material, Some(Material::Jwk(_))));
-    only!(Keyring { keys, has_key_sets, era } of all)
+    only!(Keyring { keys, has_key_sets } of all)
 }
 
 /// The counts of the tenant's rooms.

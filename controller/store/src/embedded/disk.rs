@@ -13,7 +13,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::{
-    super::{Entry, Revision},
+    super::{Entry, Revision, Snapshot},
     engine::{Change, Effects, Engine},
     file::{self, Backend, Failure},
 };
@@ -167,6 +167,29 @@ impl Disk {
             }
             write(&db, &effects, revision, oldest).map_err(|e| Failure::of(&path, e))
         })
+    }
+
+    /// Fills a new file with entries that no lease holds, without any history.
+    pub fn fill(&self, snapshot: &Snapshot) -> Result<(), Failure> {
+        let fill = || -> Result<(), redb::Error> {
+            let txn = self.db.begin_write()?;
+            {
+                let mut entries = txn.open_table(ENTRIES)?;
+                for entry in snapshot
+                    .entries
+                    .iter()
+                    .filter(|entry| entry.lease.is_none())
+                {
+                    let row = serde_json::to_vec(entry).map_err(io::Error::from)?;
+                    entries.insert(&*entry.key, row.as_slice())?;
+                }
+                let mut meta = txn.open_table(META)?;
+                meta.insert("revision", snapshot.revision)?;
+                meta.insert("oldest", snapshot.revision)?;
+            }
+            Ok(txn.commit()?)
+        };
+        fill().map_err(|e| Failure::of(&self.path, e))
     }
 
     /// The open file, which stays open after the database is closed.

@@ -11,6 +11,7 @@ mod disk;
 pub mod engine;
 mod file;
 mod recovery;
+pub mod snapshots;
 #[cfg(test)]
 mod tests;
 

@@ -48,7 +48,6 @@ pub(super) struct StoredKeys {
     by_id: HashMap<String, Vec<usize>>,
     superseded: HashSet<String>,
     pub has_key_sets: bool,
-    pub era: u32,
     all_tenants: Vec<String>,
     /// None until a controller has sent keys.
     backbone: Option<Version>,
@@ -136,7 +135,6 @@ impl StoredKeys {
             by_id,
             superseded: keyring.superseded.iter().cloned().collect(),
             has_key_sets: keyring.has_key_sets,
-            era: keyring.era,
             all_tenants: keyring.all_tenants.clone(),
             backbone: Some(Version::from_wire(keyring.backbone_version)),
         }

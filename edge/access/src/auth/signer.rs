@@ -9,38 +9,16 @@ use super::keys::{Key, StoredKeys};
 
 /// The key that has signed a token.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Signer {
-    /// The era of the keyring that had it.
-    pub(crate) era: u32,
-    fingerprint: u64,
-    /// The token, if only a controller has its key.
-    pub(crate) token: Option<Arc<str>>,
+pub enum Signer {
+    /// The fingerprint of a key that this edge has.
+    Key(u64),
+    /// The token itself, because only a controller has its key.
+    AtController(Arc<str>),
 }
 
-/// The keys that are valid now.
+/// The fingerprints of the keys that are valid now, each with the only tenant that it signs for.
 #[derive(Default)]
-pub(crate) struct Signers {
-    pub era: u32,
-    /// Each with the only tenant that it signs for.
-    keys: HashSet<(u64, Option<Tenant>)>,
-}
-
-impl Signer {
-    pub(super) fn key(era: u32, fingerprint: u64) -> Signer {
-        Signer {
-            era,
-            fingerprint,
-            token: None,
-        }
-    }
-
-    pub(super) fn unknown(era: u32, token: &str) -> Signer {
-        Signer {
-            token: Some(token.into()),
-            ..Signer::key(era, 0)
-        }
-    }
-}
+pub(crate) struct Signers(HashSet<(u64, Option<Tenant>)>);
 
 impl fmt::Debug for Signer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -52,15 +30,12 @@ impl Signers {
     pub(super) fn new(stored: &StoredKeys, configured: &[Key]) -> Signers {
         let tenant = |key: &Key| (key.tenant.clone()).or_else(|| stored.tenant_of_file_key(&key.id));
         let keys = stored.usable(configured).map(|key| (key.fingerprint, tenant(key)));
-        Signers {
-            era: stored.era,
-            keys: keys.collect(),
-        }
+        Signers(keys.collect())
     }
 
-    /// Whether this key signs for this tenant.
-    pub fn has(&self, signer: &Signer, tenant: &Tenant) -> bool {
+    /// Whether the key with this fingerprint signs for this tenant.
+    pub fn has(&self, fingerprint: u64, tenant: &Tenant) -> bool {
         let mut bindings = [Some(tenant.clone()), None].into_iter();
-        bindings.any(|tenant| self.keys.contains(&(signer.fingerprint, tenant)))
+        bindings.any(|tenant| self.0.contains(&(fingerprint, tenant)))
     }
 }

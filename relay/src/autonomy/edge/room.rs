@@ -221,7 +221,8 @@ impl Room {
 
     /// Whether new admissions may rest on what is known. `None`: nothing is known yet.
     pub fn check(&self, cx: &Context, sent: Option<&RoomState>) -> Option<Result<(), String>> {
-        if cx.contact.is_store_doubtful {
+        // The snapshot lacks what was restricted since the loss. A room that the leader has sent lacks nothing.
+        if cx.contact.is_store_doubtful && (sent.is_none() || !cx.contact.is_absent(cx.now.time)) {
             return Some(Err("the store has lost changes".into()));
         }
         if let Err(why) = cx.knowledge().check() {

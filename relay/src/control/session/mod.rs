@@ -7,10 +7,12 @@
 //! * `view`: the directory, the table and the rooms that the node uses.
 //! * `omissions`: the nodes that it keeps although the controller has lost them.
 //! * `safeguards`: the restrictions that it keeps although the store has lost them.
+//! * `sealed`: those that a relay keeps for the leader.
 
 mod omissions;
 mod output;
 mod safeguards;
+mod sealed;
 mod view;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -18,8 +20,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use longspan_proto::{
     control::{
-        self, Attached, Heartbeat, Join, LinkReport, LinkReports, NodeStatus, TableAck, TableNack,
-        UnwatchRoom, WatchRoom, Welcome, from_node, to_node,
+        self, Attached, Heartbeat, Join, LinkReport, LinkReports, NodeStatus, SealedParts,
+        StoreState, TableAck, TableNack, UnwatchRoom, WatchRoom, Welcome, from_node, to_node,
     },
     directory,
     ids::{NodeId, RoomName},
@@ -36,6 +38,7 @@ use crate::{
     tables,
 };
 pub use output::Output;
+use sealed::Sealed;
 pub use view::Saved;
 use view::View;
 
@@ -49,6 +52,7 @@ pub struct Session {
     me: (NodeId, Role),
     rooms: Arc<Rooms>,
     view: View,
+    sealed: Sealed,
     lease: i64,
     ttl_ms: u32,
     pace: Pace,
@@ -78,12 +82,24 @@ impl Session {
             me,
             view: View::new(rooms.clone(), saved),
             rooms,
+            sealed: Sealed::default(),
             lease: 0,
             ttl_ms: 0,
             pace: Pace::default(),
             table_version: None,
             connection: Connection::default(),
         }
+    }
+
+    /// Takes what [`Output::SaveStore`] and [`Output::SaveSealed`] have saved in an earlier run, and an edge's keys then.
+    pub fn restore(
+        &mut self,
+        store: Option<StoreState>,
+        sealed: SealedParts,
+        keys: Option<control::Keyring>,
+    ) {
+        self.view.restore(store, keys);
+        self.sealed.insert(sealed);
     }
 
     /// The first message of a connection: what the node says of itself, and what it holds from earlier connections.
@@ -100,6 +116,7 @@ impl Session {
             directory: directory.digest,
             directory_entries: directory.nodes.iter().map(directory::hash_of).collect(),
             store: self.view.store(),
+            sealed: self.sealed.revisions(),
             ..own
         }
     }
@@ -110,6 +127,10 @@ impl Session {
         self.connection = Connection::default();
         self.set_pace(welcome.pace.unwrap_or_default());
         self.view.begin_session(now, welcome.store);
+        self.sealed.begin_session();
+        if let Some(store) = welcome.store {
+            self.store_changed(store);
+        }
     }
 
     /// Takes a further message; an error ends the connection. `is_linked`: whether a link to a node works.
@@ -146,6 +167,12 @@ impl Session {
             to_node::Message::Store(store) => {
                 self.view.set_store(now, Some(store));
                 self.view.apply(to_node::Message::Store(store));
+                self.store_changed(store);
+            }
+            to_node::Message::Sealed(parts) => {
+                self.sealed.insert(parts);
+                let all = self.sealed.all();
+                self.view.outputs.push_back(Output::SaveSealed(all));
             }
             other => self.view.apply(other),
         }
@@ -261,6 +288,13 @@ impl Session {
 
     fn send(&mut self, message: from_node::Message) {
         self.view.outputs.push_back(Output::Send(message.into()));
+    }
+
+    fn store_changed(&mut self, store: StoreState) {
+        self.view.outputs.push_back(Output::SaveStore(store));
+        for parts in self.sealed.take_due(store) {
+            self.send(from_node::Message::Sealed(parts));
+        }
     }
 
     fn set_pace(&mut self, pace: control::Pace) {

@@ -18,6 +18,10 @@ pub enum Output {
     Table(Arc<Routes>),
     /// Pass this to the part of the node that it concerns.
     Apply(Box<to_node::Message>),
+    /// Save how far the store has got, so that a loss is noticed even if every process restarts.
+    SaveStore(control::StoreState),
+    /// Save a relay's sealed parts.
+    SaveSealed(control::SealedParts),
     /// Set or clear the warning about a subject.
     Warning(&'static str, Option<String>),
     /// Report the node's status.

@@ -1,7 +1,7 @@
 //! Keeps the keys, bans, revocations and residencies that the store has lost, until an operator accepts the loss
 //! (docs/decisions/controllers.md).
 //!
-//! Each node keeps only its own. A leader that collected them would let one stolen node revoke all others.
+//! These never return to the leader, which could not tell them from a stolen node's inventions. It gets `sealed` ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ pub(super) struct Safeguards {
     /// The last one that was sent.
     pub store: Option<StoreState>,
     /// The keys in use.
-    keyring: Option<Keyring>,
+    pub keyring: Option<Keyring>,
     kept: Option<Kept>,
 }
 

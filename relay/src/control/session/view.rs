@@ -54,6 +54,10 @@ impl View {
         }
     }
 
+    pub fn restore(&mut self, store: Option<StoreState>, keys: Option<control::Keyring>) {
+        (self.safeguards.store, self.safeguards.keyring) = (store, keys);
+    }
+
     pub fn begin_session(&mut self, now: Time, store: Option<StoreState>) {
         self.omissions.handle_session(now);
         self.set_store(now, store);

@@ -10,6 +10,7 @@ use aws_lc_rs::{
 };
 use axum::{Router, http::StatusCode, routing::get};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use longspan_proto::{control::SealedParts, safeguards::Seal};
 use longspan_tests::{eventually, http};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PKCS_RSA_SHA256};
 use tokio::net::TcpListener;
@@ -276,6 +277,80 @@ async fn an_older_store_relaxes_nothing_until_it_is_accepted() {
     until(&edge, &eve, "north").await;
     until(&edge, &ben, "token_invalid").await;
     assert_eq!(admin.get("/outages").await["store_loss"], Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bans_revocations_and_erasures_outlast_an_older_store_and_a_restart_of_every_process() {
+    let backbone = Backbone::start(&ARGS);
+    let (admin, hk, sg) = (
+        Api::admin(&backbone),
+        backbone.region("hk"),
+        backbone.region("sg"),
+    );
+    let [store, backup] = ["store.redb", "backup"].map(|name| backbone.data().join(name));
+    let restart = async |nodes: &[&str], from, to| {
+        for node in nodes {
+            run(&backbone, &format!("lab node kill {node}"));
+        }
+        std::fs::copy(from, to).unwrap();
+        for node in nodes {
+            run(&backbone, &format!("lab node restart {node}"));
+        }
+        eventually("the controller leads", async || {
+            backbone.run(&["tenant", "ls"]).0 == 0
+        })
+        .await;
+    };
+    let north = School::create(&admin, "north").await;
+    restart(&["controller-1"], &store, &backup).await;
+    let ben = School::create(&admin, "south").await.student("math", "ben");
+    until(&hk.http, &ben, "south").await;
+    let [eve, max] = ["eve", "max"].map(|name| north.student("math", name));
+    for change in [
+        "ban math eve --ttl 1h",
+        "ban math max --ttl 1h",
+        "unban math max",
+    ] {
+        run(&backbone, &format!("participant {change} --tenant north"));
+    }
+    run(
+        &backbone,
+        &format!("node revoke {} --reason stolen", sg.edge),
+    );
+    run(&backbone, "participant erase zoe --tenant north");
+    let has_tombstone = || {
+        let (file, key) = (std::fs::read(&store).unwrap(), b"platform/tombstones/");
+        file.windows(key.len()).any(|bytes| bytes == key)
+    };
+    let secret = std::fs::read(backbone.data().join("ticket-secret")).unwrap();
+    let sealed = backbone
+        .data()
+        .join(format!("nodes/{}/data/safeguards.bin", hk.relay));
+    eventually("a relay has saved the last change", async || {
+        let file = std::fs::read(&sealed).unwrap_or_default();
+        let held = longspan_relay::decode_file::<SealedParts>(&file).unwrap_or_default();
+        let seal = Seal::new([&secret[..]]);
+        let parts = held.parts.iter().filter_map(|part| seal.open(part));
+        let mut safeguards = parts.flat_map(|part| part.safeguards);
+        safeguards.any(|safeguard| safeguard.key.contains("/tombstones/"))
+    })
+    .await;
+
+    let all = ["controller-1", &hk.relay, &sg.relay, &hk.edge, &sg.edge];
+    restart(&all, &backup, &store).await;
+    let kept = [
+        "the revocation of sg-edge-1",
+        "the settings of tenant south",
+        "the restriction of eve in room north/math",
+    ];
+    eventually("the leader has them back", async || {
+        admin.get("/outages").await["store_loss"]["kept"] == json!(kept)
+    })
+    .await;
+    until(&hk.http, &eve, "banned").await;
+    until(&hk.http, &max, "north").await;
+    assert_eq!(opens(&hk.http, &ben).await, "south");
+    eventually("the erasure is stored again", async || has_tombstone()).await;
 }
 
 fn jwt(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {

@@ -6,6 +6,7 @@ pub(super) mod computation;
 mod directory;
 mod groups;
 mod rooms;
+mod sealed;
 mod snapshots;
 mod subsets;
 pub(super) mod table_state;
@@ -29,13 +30,13 @@ use longspan_routing::Router;
 use longspan_topology::routes::Routes;
 
 use self::{
-    directory::Directories, rooms::UpdatePacing, snapshots::Snapshots, subsets::Subset,
-    table_state::TableState, tickets::GivenTickets, user_keys::Keys,
+    directory::Directories, rooms::UpdatePacing, sealed::Sealed, snapshots::Snapshots,
+    subsets::Subset, table_state::TableState, tickets::GivenTickets, user_keys::Keys,
 };
 use super::{
     Conn, DeliveryMut, HeldRoom,
     context::Context,
-    key::GroupId,
+    key::{GroupId, Key},
     nodes::{Node, Nodes},
 };
 
@@ -74,6 +75,7 @@ pub(crate) struct Delivery {
     unchecked_keys: Option<Keys>,
 
     pub snapshots: Snapshots,
+    pub sealed: Sealed,
 }
 
 /// What a node was sent on its present connection.
@@ -114,6 +116,13 @@ impl Delivery {
     pub fn remove_recipient(&mut self, id: &NodeId) {
         self.recipients.remove(id);
         self.snapshots.forget(id);
+        self.sealed.forget(id);
+    }
+
+    /// A resource was written or deleted.
+    pub fn mark_key(&mut self, cx: &Context, key: &Key) {
+        self.snapshots.mark_key(cx, key);
+        self.sealed.mark_key(cx, key);
     }
 
     /// When the directory, rooms, route tables or snapshots are to be sent next.
@@ -126,6 +135,7 @@ impl Delivery {
             withheld,
             tables,
             self.snapshots.due(),
+            self.sealed.due(),
         ];
         all.into_iter().flatten().min()
     }
@@ -154,6 +164,17 @@ impl DeliveryMut<'_> {
         self.send_deferred_rooms(now);
         self.send_withheld_rooms();
         self.push_snapshots();
+        self.push_sealed();
+    }
+
+    /// Whether the store, as this controller knows it, is complete and current.
+    fn knows_store(&self) -> bool {
+        self.store.is_up()
+            && !self.nodes.is_empty()
+            && !self.store.awaits_era()
+            && !self.store.store_state().is_unaccepted
+            && !self.grace.is_running()
+            && self.delivery.leads_at(self.cx.now.time)
     }
 }
 

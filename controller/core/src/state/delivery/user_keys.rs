@@ -34,7 +34,6 @@ impl Delivery {
     pub fn keyring(&self, store: &Store, node: &Node, backbone: Version) -> Option<Keyring> {
         let keys = self.user_keys.as_ref()?;
         let mut keyring = keys.keyring.clone();
-        keyring.era = store.era().into();
         keyring.backbone_version = backbone.to_wire();
         let local = keys.auth_webhooks.get(&Some(node.info.country.clone()));
         keyring.auth_webhook = local.or(keys.auth_webhooks.get(&None)).cloned();

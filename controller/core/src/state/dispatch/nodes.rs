@@ -41,6 +41,7 @@ impl State {
         }
         self.delivery_mut().directory_changed();
         self.delivery_mut().push_user_keys();
+        self.delivery.sealed.mark_all(&self.cx);
     }
 
     /// The earlier process of a name is gone: whoever waits for that takes its place.
@@ -90,6 +91,7 @@ impl State {
             .snapshots
             .send_to(&self.cx, &id, join.snapshot);
         if role == Role::Relay {
+            self.delivery.sealed.send_to(&self.cx, &id, join.sealed);
             self.delivery_mut().push_groups_to(&id);
             self.delivery_mut().push_moves();
         }
@@ -162,6 +164,7 @@ impl State {
                 }
                 self.nodes.policies_reported(&id, policies);
             }
+            NodeMessage::Sealed(parts) => self.parts_returned(&id, &parts),
             NodeMessage::Answer(_) => {}
             NodeMessage::Traced(trace, tracks) => {
                 self.nodes_mut().name_confirmed(&id, trace);

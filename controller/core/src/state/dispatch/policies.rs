@@ -119,8 +119,8 @@ impl State {
                     self.place_room(&name);
                 }
             }
-            // Read from the mirror when a stream is claimed.
-            PlatformKey::GenerationFloor => {}
+            // These are read from the mirror when they are needed.
+            PlatformKey::GenerationFloor | PlatformKey::Tombstone(_) => {}
             PlatformKey::StoreLoss => self.loss_stored(value.and_then(decode)),
             PlatformKey::Version => {
                 if let Some(record) = value.and_then(decode)

@@ -1,5 +1,8 @@
 //! Inputs from the store: its snapshot, its changes, and its replies.
 
+use std::collections::BTreeSet;
+
+use longspan_proto::{control::SealedPart, ids::NodeId};
 use longspan_store::{Batch, Error, LeaseId, Revision, Snapshot, decode};
 
 use crate::state::{
@@ -30,6 +33,7 @@ impl State {
         self.sweep_due = self.cx.now.time + SWEEP_INTERVAL;
         self.abandon_calls();
         self.delivery.snapshots.mark_all(&self.cx);
+        self.delivery.sealed.mark_all(&self.cx);
         let before = self.store_mut().replace_mirror(&snapshot, has_lost);
         if is_first {
             self.versions.first_read(&self.store);
@@ -117,7 +121,7 @@ impl State {
 
     /// Applies a resource that was written. Resources that this program cannot read are ignored.
     fn apply_put(&mut self, key: Key, stored: &StoredValue) {
-        self.delivery.snapshots.mark_key(&self.cx, &key);
+        self.delivery.mark_key(&self.cx, &key);
         let value = &*stored.value;
         match (key, stored.lease) {
             (Key::Node(id), Some(lease)) => {
@@ -190,7 +194,7 @@ impl State {
     /// Applies the deletion of a resource that `lease` held. If its node is still connected, the resource is
     /// written again.
     fn apply_delete(&mut self, key: Key, lease: Option<LeaseId>) {
-        self.delivery.snapshots.mark_key(&self.cx, &key);
+        self.delivery.mark_key(&self.cx, &key);
         match key {
             Key::Node(id) => {
                 let Some(node) = self.nodes.get(&id) else {
@@ -362,18 +366,40 @@ impl State {
         let Some(released) = self.store.take_loss_record(stored) else {
             return;
         };
-        for key in released {
-            match self.store.mirror().get(&key).cloned() {
-                Some(stored) => self.apply_put(key, &stored),
-                None => self.apply_delete(key, None),
-            }
-        }
+        self.apply_in_force(released.into_iter().collect());
         self.push_rooms_again();
         self.groups_mut().check_soon();
         self.delivery_mut().push_user_keys();
     }
 
+    /// A relay has returned what it keeps for a leader whose store has lost changes.
+    pub(super) fn parts_returned(&mut self, relay: &NodeId, parts: &[SealedPart]) {
+        let opened = Vec::from_iter(
+            parts
+                .iter()
+                .filter_map(|part| self.delivery.sealed.open(part)),
+        );
+        if opened.len() < parts.len() {
+            tracing::warn!(%relay, "ignoring returned restrictions that were not sealed with this controller's secrets");
+        }
+        let changed = opened
+            .into_iter()
+            .flat_map(|part| self.store.keep_returned(part));
+        let changed = changed.collect();
+        self.apply_in_force(changed);
+    }
+
+    fn apply_in_force(&mut self, keys: BTreeSet<Key>) {
+        for key in keys {
+            match self.store.in_force(&key).cloned() {
+                Some(stored) => self.apply_put(key, &stored),
+                None => self.apply_delete(key, None),
+            }
+        }
+    }
+
     fn push_rooms_again(&mut self) {
+        self.delivery.sealed.mark_all(&self.cx);
         self.delivery.snapshots.mark_all(&self.cx);
         self.store_mut().push_store_state();
         self.policies_mut().push_soon();

@@ -41,6 +41,8 @@ pub struct Join {
     pub snapshot: u64,
     /// What it was last told of the store.
     pub store: Option<longspan_proto::control::StoreState>,
+    /// The revision of each sealed part that it holds.
+    pub sealed: Vec<u64>,
     /// The id of its room log file; 0: it keeps no logs.
     pub disk: u64,
     /// The placement groups it is a member of, as stored on its disk.
@@ -146,6 +148,8 @@ pub enum NodeMessage {
     ),
     /// The answer to a [`Trace`](longspan_proto::control::Trace).
     Traced(u64, Vec<TracedTrack>),
+    /// The parts that a relay returns after the store has lost changes.
+    Sealed(Vec<longspan_proto::control::SealedPart>),
     /// The answer to a [`Query`](longspan_proto::control::Query), which the driver has sent.
     Answer(Box<longspan_proto::control::Answer>),
 }

@@ -1,10 +1,14 @@
 //! Where an erasure has to be applied, and the rooms that a removed tenant has left.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use longspan_proto::{ids::NodeId, wire::Role};
 
-use crate::state::{State, key::GroupId, resource};
+use crate::state::{
+    State,
+    key::{GroupId, Key, PlatformKey},
+    resource,
+};
 
 /// All placement groups and nodes, including those that are down.
 #[derive(Debug, Clone, Default)]
@@ -44,4 +48,15 @@ pub fn erasure_targets(state: &State) -> Targets {
         groups: state.groups.ids(),
         nodes: nodes.iter().map(|(id, info)| node((id, info))).collect(),
     }
+}
+
+/// The IDs and values of the tombstones that the store has lost, the oldest first.
+pub fn lost_tombstones(state: &State) -> Vec<(String, Arc<str>)> {
+    let lost = state.store.kept().filter_map(|(key, kept)| match key {
+        Key::Platform(PlatformKey::Tombstone(id)) if !state.store.mirror().contains_key(key) => {
+            Some((id.clone(), kept.value.clone()))
+        }
+        _ => None,
+    });
+    lost.collect()
 }

@@ -1,7 +1,8 @@
 //! A store that has lost changes: it came back empty, or was restored from a backup (docs/decisions/controllers.md).
 //!
 //! The era is raised, so that no number is assigned twice. Nothing is relaxed until an operator accepts the loss: a leader
-//! that has seen the lost restrictions keeps applying them, and nodes keep those that they were sent.
+//! that has seen the lost restrictions keeps applying them, any other gets them back from the relays, and nodes keep those
+//! that they were sent.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +10,7 @@ use std::{
 };
 
 use longspan_proto::{
-    control::{StoreState, to_node},
+    control::{SafeguardPart, StoreState, to_node},
     ids::{Generation, RoomName, Tenant},
     time::Time,
 };
@@ -42,6 +43,9 @@ pub(crate) struct Record {
     /// The era that follows it.
     era: u16,
     is_accepted: bool,
+    /// The store's own era and newest audit record when it was read. What was sealed before is outdated.
+    #[serde(default)]
+    reached: (u16, u64),
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +55,8 @@ pub(crate) struct StoreLoss {
     pub kept: BTreeMap<Key, StoredValue>,
     /// This leader knew the store before the loss.
     remembers: bool,
+    /// The newest version of each part that relays have returned, by number.
+    returned: BTreeMap<u32, Returned>,
     /// Rooms whose edges have kept their restrictions.
     running: BTreeSet<RoomName>,
     /// The number of the newest audit record when the store was read, and now.
@@ -60,6 +66,13 @@ pub(crate) struct StoreLoss {
     /// The election has changed, so newer records are another leader's.
     is_deposed: bool,
     due: Option<Time>,
+}
+
+#[derive(Debug, Default)]
+struct Returned {
+    revision: u64,
+    /// Those of its resources that the store lacked.
+    keys: Vec<Key>,
 }
 
 impl StoreLoss {
@@ -103,11 +116,7 @@ impl Store {
     pub(super) fn keep_safeguards(&mut self, before: &BTreeMap<Key, StoredValue>) {
         self.loss.remembers |= self.loss.unaccepted().is_none();
         for (key, old) in before {
-            if let Key::Revoked(_)
-            | Key::Policy(_)
-            | Key::Class(_)
-            | Key::Platform(PlatformKey::Tenant(_) | PlatformKey::Restriction(_)) = key
-            {
+            if key.is_safeguard() {
                 self.loss
                     .kept
                     .entry(key.clone())
@@ -120,6 +129,56 @@ impl Store {
                 .get(key)
                 .is_none_or(|stored| stored.value != kept.value)
         });
+    }
+
+    /// Keeps what a relay has returned and the store lacks. Returns the keys whose values in force may have changed.
+    ///
+    /// A newer version of a part replaces an older one whole, so a relay that has missed the end of a ban does not restore it.
+    pub fn keep_returned(&mut self, part: SafeguardPart) -> Vec<Key> {
+        let Some(record) = self.loss.unaccepted().filter(|_| !self.loss.remembers) else {
+            return Vec::new();
+        };
+        let (noticed_at, (era, audit)) = (record.revision, record.reached);
+        let returned = self.loss.returned.entry(part.number).or_default();
+        if (part.era, part.audit) < (era.into(), audit) || part.revision <= returned.revision {
+            return Vec::new();
+        }
+        let mut changed = std::mem::take(&mut returned.keys);
+        changed.retain(|key| self.loss.kept.remove(key).is_some());
+        let mut keys = Vec::new();
+        for safeguard in part.safeguards {
+            let Some(key) = Key::parse(&safeguard.key) else {
+                continue;
+            };
+            let stored = self.mirror.get(&key);
+            if stored.is_some_and(|stored| *stored.value == safeguard.value) {
+                continue;
+            }
+            let kept = StoredValue {
+                revision: safeguard.revision,
+                lease: None,
+                value: safeguard.value.into(),
+            };
+            self.loss.kept.insert(key.clone(), kept);
+            if let Some(newer) = stored.filter(|stored| stored.revision > noticed_at) {
+                self.loss.replace_kept(&key, newer.clone());
+            }
+            keys.push(key);
+        }
+        changed.extend_from_slice(&keys);
+        let revision = part.revision;
+        (self.loss.returned).insert(part.number, Returned { revision, keys });
+        changed
+    }
+
+    /// The resources that apply in place of the store's.
+    pub fn kept(&self) -> impl Iterator<Item = (&Key, &StoredValue)> {
+        self.loss.kept.iter()
+    }
+
+    /// A resource as it is kept, or else as it is stored.
+    pub fn in_force(&self, key: &Key) -> Option<&StoredValue> {
+        self.loss.kept.get(key).or_else(|| self.mirror.get(key))
     }
 
     /// The store's resources, and those that are kept.
@@ -231,7 +290,7 @@ impl Store {
         if !ends {
             return None;
         }
-        (self.loss.remembers, self.loss.running) = Default::default();
+        (self.loss.remembers, self.loss.running, self.loss.returned) = Default::default();
         Some(std::mem::take(&mut self.loss.kept).into_keys().collect())
     }
 
@@ -271,12 +330,14 @@ impl StoreMut<'_> {
         if era.saturating_add(1) > self.store.wanted_era {
             self.store.wanted_era = era.saturating_add(1);
             let earlier = self.store.loss.unaccepted();
+            let reached = (self.store.loss.stored_era, self.store.loss.audit_when_read);
             self.store.loss.record = Some(Record {
                 since_ms: earlier.map_or(self.cx.now.unix_ms, |earlier| earlier.since_ms),
                 old_era: earlier.map_or(self.store.era, |earlier| earlier.old_era),
                 revision: self.store.read_revision,
                 era: self.store.wanted_era,
                 is_accepted: false,
+                reached: earlier.map_or(reached, |earlier| earlier.reached.min(reached)),
             });
             self.push_store_state();
         }

@@ -149,6 +149,11 @@ impl Store {
         u64::from(self.era) << 48 | self.revision & ((1 << 48) - 1)
     }
 
+    /// The same with the store's present revision, which the next leader exceeds even after a restore.
+    pub fn sealed_revision(&self) -> u64 {
+        u64::from(self.era) << 48 | self.read_revision & ((1 << 48) - 1)
+    }
+
     /// A generation and HLS base above all earlier ones.
     pub fn next_issued(
         &self,

@@ -134,6 +134,7 @@ pub fn join(id: &str, boot: u64, session: LeaseId) -> Join {
         held: None,
         streams: Vec::new(),
         carries: false,
+        sealed: Vec::new(),
         snapshot: 0,
         store: None,
         disk: 0,

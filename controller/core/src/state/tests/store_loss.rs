@@ -1,5 +1,9 @@
 //! A store that has lost changes relaxes nothing until an operator accepts it.
 
+use std::sync::Arc;
+
+use longspan_proto::safeguards::Seal;
+
 use super::{membership::change, path_policies::request, *};
 
 pub fn recover(world: &mut World, index: usize, subject: Recovered) -> Result<bool, RequestError> {
@@ -179,4 +183,84 @@ fn a_stream_keeps_its_generation_when_the_store_loses_the_claim() {
             .generation
             > granted.generation
     );
+}
+
+fn seal(secret: &str) -> Arc<Seal> {
+    Arc::new(Seal::new([secret.as_bytes()]))
+}
+
+/// What a relay holds after `hk-relay-2` and `hk-relay-3` are revoked (audit record 2), and after the latter is undone (3).
+fn sealed_parts(secret: &str) -> [Vec<control::SealedPart>; 2] {
+    let mut world = World::new();
+    world.controllers[0].state.seal_safeguards(seal(secret));
+    let conn = world.join("hk-relay-1", 1, 0);
+    for relay in ["hk-relay-2", "hk-relay-3"] {
+        world.join(relay, 1, 0);
+        world.settle();
+        change(&mut world, relay, MembershipAction::Revoke).unwrap();
+    }
+    let held = |world: &mut World, audit| {
+        world.last_audit = audit;
+        world.lead(0, false);
+        world.advance_with_heartbeats(&[conn], 2);
+        let mut parts = BTreeMap::new();
+        for message in &world.controllers[0].pushed[&conn] {
+            if let to_node::Message::Sealed(sent) = message {
+                parts.extend(sent.parts.iter().map(|part| (part.number, part.clone())));
+            }
+        }
+        Vec::from_iter(parts.into_values())
+    };
+    let before = held(&mut world, 2);
+    change(&mut world, "hk-relay-3", MembershipAction::Unrevoke).unwrap();
+    [before, held(&mut world, 3)]
+}
+
+/// What a new leader keeps whose store has reached this audit record, after a relay has returned each of these lists.
+fn kept_after(audit: u64, returned: &[&Vec<control::SealedPart>]) -> Vec<&'static str> {
+    let mut world = World::new();
+    world.controllers[0].state.seal_safeguards(seal("ours"));
+    world.last_audit = audit;
+    world.lead(0, false);
+    let store = Some(control::StoreState {
+        election: 99,
+        audit: 9,
+        ..Default::default()
+    });
+    let relay = Join {
+        store,
+        ..join("hk-relay-1", 1, 0)
+    };
+    let conn = world.join_with(0, relay);
+    world.input(0, Input::EraRaised(1));
+    for parts in returned {
+        world.receive(conn, NodeMessage::Sealed(parts.to_vec()));
+    }
+    world.advance_with_heartbeats(&[conn], 2);
+    let is_sealed = |message: &to_node::Message| matches!(message, to_node::Message::Sealed(_));
+    assert!(
+        !world.controllers[0].pushed[&conn].iter().any(is_sealed),
+        "the relay's parts stay until the loss is accepted"
+    );
+    let mut refused = vec!["hk-relay-2", "hk-relay-3"];
+    refused.retain(|relay| is_refused(&mut world, relay));
+    let listed = query::view_store_loss(world.state()).unwrap().kept;
+    assert_eq!(listed.len(), refused.len(), "{listed:?}");
+    refused
+}
+
+#[test]
+fn relays_return_what_a_restarted_leader_has_lost_but_nothing_lifted_or_forged() {
+    let [stale, current] = sealed_parts("ours");
+    assert_eq!(kept_after(0, &[&stale]), ["hk-relay-2", "hk-relay-3"]);
+    assert_eq!(kept_after(0, &[&stale, &current]), ["hk-relay-2"]);
+    assert_eq!(kept_after(0, &[&current, &stale]), ["hk-relay-2"]);
+    assert!(kept_after(3, &[&stale]).is_empty(), "the backup is newer");
+
+    let mut relabelled = stale;
+    for part in &mut relabelled {
+        part.revision = u64::MAX;
+    }
+    assert_eq!(kept_after(0, &[&current, &relabelled]), ["hk-relay-2"]);
+    assert!(kept_after(0, &[&sealed_parts("theirs")[0]]).is_empty());
 }

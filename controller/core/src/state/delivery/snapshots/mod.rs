@@ -203,12 +203,7 @@ impl DeliveryMut<'_> {
     /// Whether what this controller knows is complete and current.
     fn can_vouch(&self) -> bool {
         let supplied = &self.delivery.snapshots.supplied;
-        self.store.is_up()
-            && !self.nodes.is_empty()
-            && !self.store.awaits_era()
-            && !self.store.store_state().is_unaccepted
-            && !self.grace.is_running()
-            && self.delivery.leads_at(self.cx.now.time)
+        self.knows_store()
             && [STREAM_KEYS, RECORDING]
                 .iter()
                 .all(|prefix| supplied.contains(prefix))

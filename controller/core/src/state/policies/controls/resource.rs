@@ -10,8 +10,6 @@ use serde::{Deserialize, Serialize};
 use crate::state::{key, resource::Policy};
 
 pub(in crate::state) const DAY_MS: u64 = 24 * 3_600_000;
-/// How long a removal refuses earlier tokens.
-const REMOVAL_MS: u64 = 30 * DAY_MS;
 /// How long permissions last if their room is not ended before: longer than any class.
 const PERMISSIONS_MS: u64 = DAY_MS;
 
@@ -237,7 +235,7 @@ impl Resource for Control {
 pub struct Restriction {
     /// The subject of its tokens.
     pub identity: String,
-    /// Tokens that were issued before are refused.
+    /// Tokens that were issued before are refused. It never expires, because tokens and stream keys may have any lifetime.
     pub removed_ms: u64,
     /// All tokens are refused until then.
     pub banned_until_ms: u64,
@@ -272,9 +270,6 @@ impl Restriction {
         }
         if self.banned_until_ms <= now_ms {
             current.banned_until_ms = 0;
-        }
-        if self.removed_ms + REMOVAL_MS < now_ms {
-            current.removed_ms = 0;
         }
         let is_left = current.removed_ms > 0
             || current.banned_until_ms > 0
@@ -312,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn permissions_end_with_the_room_or_after_a_day_and_a_removal_after_thirty() {
+    fn permissions_end_with_the_room_or_after_a_day_and_a_removal_never() {
         let at = 100 * DAY_MS;
         let muted = Restriction {
             permissions: Permissions {
@@ -331,9 +326,13 @@ mod tests {
             ..Restriction::default()
         };
         let after = |days| banned.in_effect(at + days * DAY_MS, at + 1);
-        assert_eq!(after(30), Some(banned.clone()));
-        assert_eq!(after(31).map(|it| it.removed_ms), Some(0));
-        assert_eq!(after(40), None);
+        assert_eq!(after(39), Some(banned.clone()));
+        let removed = Restriction {
+            banned_until_ms: 0,
+            ..banned.clone()
+        };
+        assert_eq!(after(40), Some(removed));
+        assert!(!banned.has_expired(at + 36_500 * DAY_MS));
     }
 
     #[test]
