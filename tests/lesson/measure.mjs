@@ -1,4 +1,4 @@
-// The figures of docs/developer/slides.md, and of exports in docs/developer/recording.md. Each prints its own.
+// How late slides are on a slow link, and the figures of exports in docs/developer/recording.md. Each prints its own.
 //
 //   dev/browser-tests --test-name-pattern=slides tests/lesson/measure.mjs
 //   [MINUTES=30] node --test --test-name-pattern=export tests/lesson/measure.mjs

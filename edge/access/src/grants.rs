@@ -73,6 +73,12 @@ pub enum Forbidden {
     /// The room's state locks the chat.
     #[error("a moderator has locked the chat for this member")]
     ChatLocked,
+    /// The chat is that of a breakout group that the member is not in.
+    #[error("this member is not assigned to the breakout group {0:?}")]
+    OtherGroup(String),
+    /// The vote is not for an open poll.
+    #[error("the poll has ended, so its votes cannot change")]
+    PollEnded,
     /// Only edges write it.
     #[error("{what} {requested:?} is reserved for presence")]
     Reserved {
@@ -117,6 +123,8 @@ impl Forbidden {
         match self {
             Forbidden::Everything => "forbidden",
             Forbidden::ChatLocked => "chat_locked",
+            Forbidden::OtherGroup(_) => "forbidden_group",
+            Forbidden::PollEnded => "poll_ended",
             Forbidden::Reserved { what: "topic", .. } | Forbidden::Topic { .. } => {
                 "forbidden_topic"
             }

@@ -7,7 +7,7 @@ use livekit_protocol::{DataPacket, ParticipantInfo, participant_info::Kind};
 use longspan_access::{auth::Access, grants::Forbidden};
 use longspan_clock::unix_ms;
 use longspan_media::captions;
-use longspan_messages::{Followed, Messages, Poster, wire::Body};
+use longspan_messages::{Followed, Messages, Poster};
 use longspan_proto::wire::envelope::Class;
 use longspan_rooms::{Room, metrics::rejected};
 use prost::Message;
@@ -198,7 +198,7 @@ pub(crate) async fn deliver_chat(messages: Arc<Messages>, meeting: Arc<Meeting>,
                 continue;
             }
             last = (message.at, message.seq);
-            let body = json!(Body::from_bytes(&message.body));
+            let body = event.body();
             let is_public =
                 message.recipient.is_none() && (body["group"].is_null() || body["group"] == 0);
             // Clients have each other's messages already.

@@ -56,6 +56,8 @@ pub(super) struct Hub {
     view_changed: Notify,
     /// The same for followers, which have its receivers.
     followers: watch::Sender<()>,
+    /// The last [`View::seating`], for those who wait for nothing else.
+    seating: watch::Sender<u64>,
     /// The leader of the room's placement group that was found last.
     leader: watch::Sender<Option<Leader>>,
     /// Something waits to be sent to the leader.
@@ -105,6 +107,7 @@ impl Hub {
             state: Mutex::new(State::new(&limits)),
             view_changed: Notify::new(),
             followers: watch::Sender::new(()),
+            seating: watch::Sender::new(0),
             leader: watch::Sender::new(None),
             has_requests: Notify::new(),
             call_stalled: Notify::new(),
@@ -135,6 +138,23 @@ impl Hub {
     /// Notifies of new messages, and keeps the hub in use.
     pub fn follow(&self) -> watch::Receiver<()> {
         self.followers.subscribe()
+    }
+
+    /// Notifies when the breakout groups or their members change.
+    pub fn follow_seating(&self) -> watch::Receiver<u64> {
+        self.seating.subscribe()
+    }
+
+    /// Completes once the view is loaded and `is_met`. It is checked again at each of the `changes`.
+    pub async fn wait_for<T>(
+        &self,
+        mut changes: watch::Receiver<T>,
+        is_met: impl Fn(&View) -> bool,
+    ) {
+        while !self.view(|view| view.is_loaded() && is_met(view)) {
+            // The hub has the sender.
+            let _ = changes.changed().await;
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -279,6 +299,8 @@ impl Hub {
         loop {
             self.view_changed.notified().await;
             self.followers.send_replace(());
+            let seating = self.view(View::seating);
+            (self.seating).send_if_modified(|last| std::mem::replace(last, seating) != seating);
             let now = context.clock.now();
             let (here, in_room) = {
                 let state = self.lock();
@@ -311,7 +333,16 @@ impl Hub {
     }
 
     fn next_frame(&self, mut cursor: Cursor, encoding: Encoding) -> NextFrame {
-        match self.view(|view| member::next_batch(view, &mut cursor)) {
+        let (has_totals, next) = self.view(|view| {
+            let has_totals = view.has_new_totals(cursor);
+            (has_totals, member::next_batch(view, &mut cursor))
+        });
+        match next {
+            // These differ between members.
+            _ if has_totals => NextFrame::ForTask,
+            Next::Events(batch) if batch.events.iter().any(|event| event.privacy().is_some()) => {
+                NextFrame::ForTask
+            }
             Next::Nothing => NextFrame::Nothing,
             Next::Gap { .. } => NextFrame::ForTask,
             Next::Events(batch) => {

@@ -2,7 +2,8 @@
 //! (docs/developer/messages.md).
 //!
 //! Pure: [`wire`] (the protocol with members, in JSON and CBOR), [`member`] (the protocol state of
-//! one member), [`permissions`] (what it may publish),
+//! one member), [`permissions`] (what it may publish), `recipient` (what it may receive),
+//! [`classroom`] (groups and polls),
 //! [`view`] (state and recent messages of a room), [`outbox`] (requests that the
 //! leader of the room's log has not answered), [`leader_discovery`] (which relay of a placement
 //! group to try next), [`presence`] (which members are here, and when to report them),
@@ -13,6 +14,7 @@
 //! that leader.
 
 pub mod batching;
+pub mod classroom;
 mod context;
 mod events;
 mod follower;
@@ -29,6 +31,7 @@ pub mod permissions;
 mod poster;
 pub mod presence;
 mod rate;
+mod recipient;
 pub mod shared_socket;
 mod socket;
 pub mod view;

@@ -26,6 +26,7 @@ use super::{
     goaway::GoAway,
     permissions::Permissions,
     rate::Rate,
+    recipient::Recipient,
     view::{Batch, Cursor, Next, View},
     wire::{self, Body, Incoming, Invalid, Outgoing, Publish, Resume},
 };
@@ -92,6 +93,8 @@ pub struct Member {
     phase: Phase,
     /// What the member gets before the messages at its cursor.
     backlog: Backlog,
+    /// The poll's totals that it has got last.
+    totals: Option<Arc<wire::Event>>,
     connected_at: Time,
     last_received: Time,
     last_ping: Time,
@@ -167,6 +170,7 @@ impl Member {
             introduction: None,
             phase: Phase::New,
             backlog: Backlog::default(),
+            totals: None,
             connected_at: now,
             last_received: now,
             last_ping: now,
@@ -530,6 +534,35 @@ impl Member {
     /// What the room has for the member now, at most one batch. Call it again until it returns
     /// nothing.
     pub fn poll(&mut self, now: Time, view: &View) -> Vec<Action> {
+        let mut actions = self.next(now, view);
+        let recipient = self.recipient(view);
+        for action in &mut actions {
+            match action {
+                Action::Deliver(batch) => recipient.filter_batch(batch),
+                Action::SendState(part) => recipient.filter_state(&mut part.keys),
+                _ => {}
+            }
+        }
+        if actions.is_empty() && self.cursor().is_some() {
+            actions.extend(self.new_totals(view));
+        }
+        actions
+    }
+
+    fn recipient<'a>(&'a self, view: &'a View) -> Recipient<'a> {
+        Recipient::new(&self.name, &self.permissions, view)
+    }
+
+    fn new_totals(&mut self, view: &View) -> Option<Action> {
+        let totals = self.recipient(view).totals()?.clone();
+        let sent = self.totals.replace(totals.clone());
+        let is_new = sent.is_none_or(|sent| !Arc::ptr_eq(&sent, &totals));
+        let (events, skipped) = (vec![totals], 0);
+        is_new.then_some(Action::Deliver(Batch { events, skipped }))
+    }
+
+    /// The same, before anything is withheld from batches and parts of the state.
+    fn next(&mut self, now: Time, view: &View) -> Vec<Action> {
         match &mut self.phase {
             Phase::Joining(hello) if view.is_loaded() => {
                 let late = now.saturating_since(hello.since) >= self.limits.join;
@@ -589,10 +622,15 @@ impl Member {
             session: hello.session,
             cursor: cursor.skipping(self.skips),
         };
-        let history = (self.history && hello.resume.is_none()).then(|| view.history(HISTORY_BYTES));
+        let recipient = self.recipient(view);
+        let history = (self.history && hello.resume.is_none())
+            .then(|| view.history_of(HISTORY_BYTES, |event| recipient.may_read(event)));
         let seq = hello.resume.map_or(view.seq(), |resume| resume.seq);
         let mut parts = state.into_iter();
-        let first = parts.next().map(|keys| wire::entries(&keys));
+        let first = parts.next().map(|mut keys| {
+            recipient.filter_state(&mut keys);
+            wire::entries(&keys)
+        });
         let welcome = Outgoing::Welcome {
             member: self.name.clone(),
             log,
@@ -629,6 +667,7 @@ impl Member {
             ];
         }
         self.backlog = Backlog::of(view, view.state(STATE_BYTES).into_iter());
+        self.totals = None;
         let log = view.log_name();
         let mut actions = vec![
             Action::CountGap,

@@ -21,6 +21,7 @@ use longspan_relay::node::IncomingQuery;
 use longspan_rooms::{
     Permit, Protocol, Room, Rooms, TooMany,
     drain::{AdmissionState, GoingAway},
+    groups::{STATE_WAIT, Seat, is_staff},
     pools::Slot,
 };
 use longspan_task::essential;
@@ -45,6 +46,7 @@ use crate::{
     poster::Poster,
     shared_socket::SharedSocket,
     socket::{self, Connection},
+    view::View,
     wire::Encoding,
 };
 
@@ -118,6 +120,16 @@ impl Messages {
             hubs,
             next_key: AtomicU64::new(1),
         });
+        let weak = Arc::downgrade(&messages);
+        rooms.seats.set_source(Arc::new(move |seat, is_held| {
+            let messages = weak.upgrade();
+            Box::pin(async move {
+                match messages {
+                    Some(messages) => messages.wait_for_seat(seat, is_held).await,
+                    None => std::future::pending().await,
+                }
+            })
+        }));
         if limits.presence {
             let weak = Arc::downgrade(&messages);
             rooms.observe_members(Box::new(move |room| {
@@ -215,6 +227,28 @@ impl Messages {
         let hub = self.hubs.lock().get(&access.room).cloned();
         let permissions = Permissions::of(access);
         hub.is_some_and(|hub| hub.view(|view| permissions.is_chat_locked(&access.identity, view)))
+    }
+
+    /// Whether a user may get a page of a deck: a student only one that the board has shown.
+    pub async fn allows_slide(
+        self: &Arc<Self>,
+        room: Arc<Room>,
+        access: &Access,
+        (deck, page): (&str, u32),
+    ) -> bool {
+        if is_staff(access) {
+            return true;
+        }
+        let (hub, changes) = self.with_hub(room, |hub| (hub.clone(), hub.follow()));
+        let shown = hub.wait_for(changes, |view| view.has_shown(deck, page));
+        timeout(STATE_WAIT, shown).await.is_ok()
+    }
+
+    async fn wait_for_seat(self: &Arc<Self>, seat: Seat, is_held: bool) {
+        let (hub, _in_use) = self.with_hub(seat.room, |hub| (hub.clone(), hub.follow()));
+        let number = |view: &View| view.group_of(&seat.identity).map(|group| group.number);
+        let is_met = |view: &View| (number(view) == Some(seat.group)) == is_held;
+        hub.wait_for(hub.follow_seating(), is_met).await;
     }
 
     /// Reads a room's messages.

@@ -1,13 +1,17 @@
-//! How a room's state changes what a token allows: the chat lock, the pen and teachers' places on the stage (docs/developer/messages.md). Pure.
+//! How a room's state changes what a token allows: the chat lock, the pen, the stage, breakout groups and polls (docs/developer/messages.md). Pure.
 
 use longspan_access::{
     auth::Access,
     grants::{Forbidden, Grants, NAME},
 };
 use longspan_proto::{user_token::Role, wire::envelope::Class};
-use serde_json::json;
+use longspan_rooms::groups::is_staff;
 
-use crate::{view::View, wire::Publish};
+use crate::{
+    classroom::{POLL, SEATS, STATUS, TOTALS, VOTES, Vote, group_in},
+    view::View,
+    wire::{Body, Publish},
+};
 
 const CHAT_LOCK: &str = "room/chat";
 const BOARD: &str = "board";
@@ -21,6 +25,10 @@ pub struct Permissions {
     grants: Grants,
     ignores_chat_lock: bool,
     is_assistant: bool,
+    /// See [`is_staff`].
+    pub(crate) is_staff: bool,
+    /// Its grants allow it to end a poll, for which it needs the totals.
+    pub(crate) runs_polls: bool,
 }
 
 impl Permissions {
@@ -28,12 +36,17 @@ impl Permissions {
     pub fn of(access: &Access) -> Permissions {
         let grants = access.grants.clone();
         // An agent's token allows everything.
-        let may_lock =
-            grants != Grants::All && grants.check(Class::State, "room", Some(CHAT_LOCK)).is_ok();
+        let may_set = |topic, key| {
+            grants != Grants::All && grants.check(Class::State, topic, Some(key)).is_ok()
+        };
+        let may_lock = may_set("room", CHAT_LOCK);
+        let runs_polls = may_set("poll", POLL);
         Permissions {
             grants,
             is_assistant: access.role == Some(Role::Assistant),
             ignores_chat_lock: may_lock || access.is_admin || access.identity.is_empty(),
+            is_staff: is_staff(access),
+            runs_polls,
         }
     }
 
@@ -46,18 +59,15 @@ impl Permissions {
         is_committed: impl Fn() -> bool,
     ) -> Result<(), Forbidden> {
         let (class, topic, key) = (message.class, &*message.topic, message.key.as_deref());
-        match (self.grants.check(class, topic, key), topic, key) {
-            (Ok(()), "chat", _) if self.is_chat_locked(member, view) && !is_committed() => {
-                Err(Forbidden::ChatLocked)
-            }
-            (Ok(()), _, Some(key))
-                if self.is_assistant && is_teachers(key, view) && !is_committed() =>
+        match (self.check_grants(class, topic, key), topic, key) {
+            (Ok(()), ..) => (self.check_state(member, message, view))
+                .or_else(|why| is_committed().then_some(()).ok_or(why)),
+            (Err(_), "breakout", Some(key))
+                if !self.grants.is_empty()
+                    && key.strip_prefix(SEATS) == Some(member)
+                    && (is_first_seat(member, key, message, view) || is_committed()) =>
             {
-                Err(Forbidden::Key {
-                    requested: key.to_owned(),
-                    topic: topic.to_owned(),
-                    allowed: "an assistant cannot moderate a teacher".to_owned(),
-                })
+                Ok(())
             }
             (Err(why), BOARD, Some(key))
                 if !self.grants.is_empty() && is_drawing(member, class, key) =>
@@ -72,11 +82,63 @@ impl Permissions {
         }
     }
 
+    /// A grant for a member's vote covers its status. Only edges write totals.
+    fn check_grants(&self, class: Class, topic: &str, key: Option<&str>) -> Result<(), Forbidden> {
+        let (prefix, owner) = key.map_or(("", ""), |key| key.split_once('/').unwrap_or((key, "")));
+        let is_reserved = |name| name == STATUS || name == TOTALS;
+        if (class, topic, prefix) == (Class::State, STATUS, STATUS) {
+            (self.grants).check(class, "vote", Some(&format!("{VOTES}{owner}")))
+        } else if is_reserved(topic) || is_reserved(prefix) {
+            Err(Forbidden::Key {
+                requested: key.unwrap_or_default().to_owned(),
+                topic: topic.to_owned(),
+                allowed: format!("{STATUS} is reserved for statuses, and {TOTALS} for edges"),
+            })
+        } else {
+            self.grants.check(class, topic, key)
+        }
+    }
+
+    /// What the room's state forbids although the token allows it.
+    fn check_state(&self, member: &str, message: &Publish, view: &View) -> Result<(), Forbidden> {
+        let body = || Body::from_bytes(&message.body).to_json();
+        if message.topic == "chat" && self.is_chat_locked(member, view) {
+            return Err(Forbidden::ChatLocked);
+        }
+        if let Some(key) = &message.key
+            && self.is_assistant
+            && is_teachers(key, view)
+        {
+            return Err(Forbidden::Key {
+                requested: key.clone(),
+                topic: message.topic.clone(),
+                allowed: "an assistant cannot moderate a teacher".to_owned(),
+            });
+        }
+        if let Some(group) = group_in(&message.topic, body)
+            && !self.is_staff
+            && view.group_of(member).is_none_or(|own| own.name != group)
+        {
+            return Err(Forbidden::OtherGroup(group));
+        }
+        let key = message.key.as_deref().filter(|key| key.starts_with(VOTES));
+        if let Some((key, poll)) = key.zip(view.poll()) {
+            let vote = Vote::read(&body());
+            // Clients of release 0.9 repeat their vote with each status. Staff may delete votes.
+            let is_exempt =
+                vote.as_ref() == view.vote(key) || (self.is_staff && message.body.is_empty());
+            if !is_exempt && !poll.accepts(vote.as_ref()) {
+                return Err(Forbidden::PollEnded);
+            }
+        }
+        Ok(())
+    }
+
     /// Whether another has locked the chat, for all or for this member.
     pub(crate) fn is_chat_locked(&self, member: &str, view: &View) -> bool {
         let locks = |key: &str| {
             view.get(key)
-                .is_some_and(|lock| lock.from != member && json!(lock.body)["open"] == false)
+                .is_some_and(|lock| lock.from != member && lock.body.to_json()["open"] == false)
         };
         !self.ignores_chat_lock && (locks(CHAT_LOCK) || locks(&format!("{CHAT_LOCK}/{member}")))
     }
@@ -96,7 +158,13 @@ impl Permissions {
 fn is_teachers(key: &str, view: &View) -> bool {
     let member = key.strip_prefix("stage/");
     let introduction = member.and_then(|member| view.get(&format!("{NAME}/{member}")));
-    introduction.is_some_and(|it| json!(it.body)["role"] == Role::Teacher.name())
+    introduction.is_some_and(|it| it.body.to_json()["role"] == Role::Teacher.name())
+}
+
+/// Whether a member without a group chooses one. Its `if` keeps it from choosing twice, also at two edges at once.
+fn is_first_seat(member: &str, key: &str, message: &Publish, view: &View) -> bool {
+    let revision = view.get(key).map_or(0, |seat| seat.revision);
+    view.has_groups() && view.group_of(member).is_none() && message.expected == Some(revision)
 }
 
 fn is_drawing(member: &str, class: Class, key: &str) -> bool {

@@ -64,9 +64,7 @@ impl Poster {
         key: Option<String>,
         body: Value,
     ) -> Result<(), &'static str> {
-        let body = serde_json::from_value(body)
-            .unwrap_or(Body::null())
-            .to_bytes();
+        let body = Body::from_json(body).to_bytes();
         if body.len() > MAX_BODY {
             return Err("too_long");
         } else if !self.rate.allows(self.context.clock.now()) {

@@ -3,6 +3,7 @@
 mod permissions;
 
 mod loading;
+mod recipients;
 
 use longspan_access::{auth::Access, grants::Grants};
 use longspan_proto::{

@@ -4,6 +4,8 @@
 //! gone, it gets a gap and the state. A member that resumes gets no more missed messages than the
 //! room's retention policy allows; one that stayed connected is not bound by it.
 
+mod classroom;
+
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     sync::Arc,
@@ -18,6 +20,8 @@ use longspan_proto::{
 };
 use longspan_roomlog::{Retention, Snapshot, is_placeholder, sheet_of};
 
+use self::classroom::Derived;
+pub use self::classroom::Group;
 use super::wire::{Event, HistoryEntry, StateEntry};
 
 /// The field that is read of the presence summary of a large room.
@@ -95,6 +99,7 @@ pub struct View {
     labels: HashMap<Label, u64>,
     /// The position of the first ephemeral message held.
     ephemeral_start: u64,
+    derived: Derived,
 }
 
 /// A member's position in the room.
@@ -167,6 +172,7 @@ impl View {
             ephemeral: VecDeque::new(),
             labels: HashMap::new(),
             ephemeral_start: 0,
+            derived: Derived::default(),
         }
     }
 
@@ -244,6 +250,7 @@ impl View {
             .filter_map(|message| Some((message.key.clone()?, Arc::new(Event::new(message)))))
             .collect();
         self.seq = snapshot.seq;
+        self.derive_all();
     }
 
     /// Forgets the room until it is loaded again.
@@ -251,6 +258,7 @@ impl View {
         self.id = None;
         self.keys.clear();
         self.clear_events();
+        self.derive_all();
     }
 
     /// Appends the next message of the log.
@@ -262,17 +270,16 @@ impl View {
             return Applied::Gap;
         }
         self.seq = message.seq;
-        let event = Arc::new(Event::new(message));
-        if event.message().class == Class::State
-            && let Some(key) = event.message().key.clone()
-        {
-            if event.message().body.is_empty() {
-                self.keys.remove(&key);
-            } else {
-                self.keys.insert(key, event.clone());
+        let key = (message.key.clone()).filter(|_| message.class == Class::State);
+        let before = key.as_ref().and_then(|key| self.keys.remove(key));
+        let event = Arc::new(Event::replacing(message, before.as_deref()));
+        self.push(event.clone());
+        if let Some(key) = key {
+            if !event.message().body.is_empty() {
+                self.keys.insert(key.clone(), event.clone());
             }
+            self.derive(&key, &event, before.as_deref());
         }
-        self.push(event);
         Applied::Appended
     }
 
@@ -451,10 +458,18 @@ impl View {
 
     /// The newest `log` messages that the room retains, oldest first: as many as fit into about `bytes`.
     pub fn history(&self, bytes: usize) -> Vec<HistoryEntry> {
-        let newest_first = || self.events.iter().rev().map(|event| event.message());
+        self.history_of(bytes, |_| true)
+    }
+
+    /// The same among the messages that are `wanted`.
+    pub fn history_of(&self, bytes: usize, wanted: impl Fn(&Event) -> bool) -> Vec<HistoryEntry> {
+        let newest_first = || self.events.iter().rev();
+        let messages = newest_first().map(|event| event.message());
         let mut size = 0;
         let mut history: Vec<_> = newest_first()
-            .take(self.retention.count_retained(newest_first()))
+            .take(self.retention.count_retained(messages))
+            .filter(|event| wanted(event))
+            .map(|event| event.message())
             .filter(|message| message.class == Class::Log)
             .take_while(|message| {
                 size += message.body.len() + 128;
@@ -488,7 +503,7 @@ impl View {
 
     /// The sheet that the whiteboard shows (docs/developer/classroom.md).
     fn sheet(&self) -> Option<String> {
-        let body = &self.keys.get("board/page")?.message().body;
+        let body = &self.keys.get(crate::classroom::PAGE)?.message().body;
         let BoardPage { page, deck } = ciborium::from_reader(&body[..]).ok()?;
         Some(deck.map_or_else(|| page.to_string(), |deck| format!("{deck}.{page}")))
     }

@@ -35,6 +35,7 @@ pub mod pack;
 pub mod pages;
 mod playlist;
 mod prelude;
+pub mod public;
 #[cfg(test)]
 mod random_faults;
 mod recent;

@@ -194,8 +194,7 @@ impl Manifest {
 impl RecordedStream {
     /// As the classroom page names them: `NAME~g2` and `NAME~g2-screen`.
     pub fn is_of_breakout_room(&self) -> bool {
-        let suffix = self.stream.trim_end_matches("-screen").rsplit_once("~g");
-        suffix.is_some_and(|(_, number)| number.parse::<u32>().is_ok())
+        longspan_rooms::groups::group_of(&self.stream).is_some()
     }
 }
 

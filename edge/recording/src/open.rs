@@ -18,7 +18,7 @@ use crate::{
     index::{Position, Segment},
     lesson::{Lesson, OUTLINE},
     manifest::MANIFEST,
-    pages, playlist,
+    pages, playlist, public,
     replay_error::ReplayError,
     spool::Spool,
     storage::{StoreError, found},
@@ -31,6 +31,10 @@ pub const EXPORT: &str = "lesson.mp4";
 pub const RECHECK: Duration = Duration::from_millis(500);
 /// The same for all its messages.
 const REREAD: Duration = Duration::from_secs(30);
+/// The same if they have not shown a slide that is requested.
+const REREAD_FOR_SLIDE: Duration = Duration::from_secs(5);
+/// The key of the manifest of links among the rendered files. It is no path.
+const PUBLIC_MANIFEST: &str = "/";
 /// How often a bucket is asked for new packs while a recording is in progress: by an edge that has no spool of it, and by
 /// one that needs them only to fill holes.
 const POLL_BUCKET: Duration = Duration::from_secs(5);
@@ -98,9 +102,31 @@ impl Open {
         Ok(())
     }
 
-    async fn lesson(&self) -> Result<Arc<Lesson>, ReplayError> {
+    /// The manifest for those who have a link.
+    pub fn public_manifest(&self) -> Bytes {
+        let render = || {
+            let manifest = public::manifest(self.archive.manifest());
+            Bytes::from(serde_json::to_vec(&manifest).expect("all keys are text"))
+        };
+        let mut rendered = self.rendered.lock();
+        let known = rendered.entry(PUBLIC_MANIFEST.into());
+        known.or_insert_with(render).clone()
+    }
+
+    /// Whether a link may lead to a slide. A finished recording has only those that were shown, but one in progress reads
+    /// from the decks.
+    pub async fn has_shown(&self, deck: &str, page: &str) -> Result<bool, ReplayError> {
+        let slide = Some(format!("{deck}/{page}"));
+        let shows = |lesson: Arc<Lesson>| lesson.turns.iter().any(|turn| turn.slide == slide);
+        Ok(self.archive.recording.finished > 0
+            || shows(self.lesson(Duration::MAX).await?)
+            || shows(self.lesson(REREAD_FOR_SLIDE).await?))
+    }
+
+    /// `max_age`: what was read earlier of a recording in progress is read again.
+    async fn lesson(&self, max_age: Duration) -> Result<Arc<Lesson>, ReplayError> {
         let mut known = self.lesson.lock().await;
-        known.take_if(|(read, _)| self.archive.recording.finished == 0 && read.elapsed() > REREAD);
+        known.take_if(|(read, _)| self.archive.recording.finished == 0 && read.elapsed() > max_age);
         if let Some((_, lesson)) = &*known {
             return Ok(lesson.clone());
         }
@@ -133,7 +159,10 @@ impl Open {
                 let stored = archive.outline.read().clone();
                 let outline = match stored {
                     Some(stored) => stored,
-                    None => self.lesson().await?.outline(archive.manifest().ended_ms),
+                    None => self
+                        .lesson(REREAD)
+                        .await?
+                        .outline(archive.manifest().ended_ms),
                 };
                 serde_json::to_vec(&outline)
                     .expect("all keys are text")
@@ -147,7 +176,7 @@ impl Open {
                 if let Some(stored) = found(archive.storage.get(path).await)? {
                     return Ok(Content::Whole(stored));
                 }
-                let lesson = self.lesson().await?;
+                let lesson = self.lesson(REREAD).await?;
                 let captions = lesson.captions.get(language).ok_or(unknown)?;
                 webvtt("", &spoken_cues(captions, archive.manifest().zero_ms())).into()
             }

@@ -15,7 +15,7 @@ use longspan_proto::{
     ids::RoomName,
 };
 use longspan_relay::node::{ClaimError, Handle};
-use longspan_rooms::controller::find_recordings;
+use longspan_rooms::{controller::find_recordings, groups::group_of};
 use tokio::{
     sync::{OnceCell, Semaphore},
     time::Instant,
@@ -25,11 +25,13 @@ use crate::{
     archive::Archive,
     decks::Format,
     download::Download,
+    manifest::MANIFEST,
     open::{Content, EXPORT, Open, RECHECK},
+    public,
     recent::Recent,
     recorder::Recorder,
     replay_error::ReplayError,
-    storage::content_type,
+    storage::{StoreError, content_type},
 };
 
 /// The controller is asked again after this time once a recording is finished.
@@ -145,6 +147,13 @@ impl Replays {
                     .and_then(Weak::upgrade);
                 open.load(self.node.id(), spool).await?;
                 Ok::<_, ReplayError>(match path.split('/').collect::<Vec<_>>()[..] {
+                    [MANIFEST] => Content::Whole(open.public_manifest()),
+                    ["streams", name, ..] if group_of(name).is_some() => {
+                        return Err(ReplayError::UnknownFile);
+                    }
+                    ["slides", deck, page] if !open.has_shown(deck, page).await? => {
+                        return Err(ReplayError::UnknownFile);
+                    }
                     ["streams", name, "download.mp4"] => Content::Download(
                         self.download(&open, name.trim_start_matches('='), time)
                             .await?,
@@ -258,7 +267,12 @@ impl Replays {
             archive.sources(number).len(),
         );
         let cell = self.pages.get_or_default(key.clone());
-        let page = cell.get_or_try_init(|| archive.page(number)).await?.clone();
+        let read = || async {
+            let page = archive.page(number).await?;
+            let public = tokio::task::spawn_blocking(move || Bytes::from(public::page(&page)));
+            (public.await).map_err(|why| StoreError::Failed(why.to_string()))
+        };
+        let page = cell.get_or_try_init(read).await?.clone();
         self.pages
             .update_weighing(key, page.len().div_ceil(PAGE_BYTES), |_| Some(cell));
         Ok(page)

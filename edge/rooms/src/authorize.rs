@@ -150,6 +150,7 @@ impl Rooms {
         {
             room.check_residency()?;
         }
+        self.check_seat(&mut permit).await?;
         self.webhook
             .check(&self.verifier, || auth_request(&permit, credential.address))
             .await?;
@@ -171,6 +172,7 @@ impl Rooms {
         (permit.address, permit.room) = (session.address, session.room.clone());
         permit.meet.clone_from(&session.meet);
         permit.verifier.clone_from(&session.verifier);
+        self.check_seat(&mut permit).await?;
         if let Some(address) = permit.address {
             self.webhook
                 .check(&self.verifier, || auth_request(&permit, address))
@@ -281,6 +283,14 @@ impl Rooms {
     /// Checks the token of an agent's worker.
     pub async fn authorize_worker(&self, token: &str) -> Result<auth::Worker, Denied> {
         self.verifier.check_worker(token).await
+    }
+
+    /// Checks the stream's breakout group. A stream key is for one stream, which its creator has chosen.
+    async fn check_seat(&self, permit: &mut Permit) -> Result<(), Denied> {
+        let stream = permit.stream.as_ref().filter(|_| permit.key.is_none());
+        let seat = (self.seats).check(&permit.access, permit.room.as_ref(), stream);
+        permit.seat = seat.await?;
+        Ok(())
     }
 
     /// Checks the room's control. With `attends` the user becomes a participant.

@@ -15,6 +15,7 @@ pub mod cdn;
 pub mod clock;
 pub mod controller;
 pub mod drain;
+pub mod groups;
 pub mod metrics;
 pub mod moderation;
 mod permit;

@@ -22,6 +22,7 @@ use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    groups::HeldSeat,
     protocol::Protocol,
     room::{Attendance, Room},
     sessions::SessionLog,
@@ -45,6 +46,8 @@ pub struct Permit {
     /// None: the room's control was not known yet.
     pub(crate) marks: Option<Marks>,
     pub(crate) attendance: Option<Arc<Attendance>>,
+    /// For a student, if the stream is a breakout group's.
+    pub(crate) seat: Option<Arc<HeldSeat>>,
     /// None: the user is part of the edge.
     pub address: Option<IpAddr>,
     /// Set when its session begins.
@@ -126,6 +129,7 @@ impl Permit {
             room: None,
             marks: None,
             attendance: None,
+            seat: None,
             address: None,
             log: Arc::default(),
             shed: Arc::default(),
@@ -185,6 +189,7 @@ impl Permit {
                 Some(denied) = expired => denied,
                 Some(denied) = permit.revoked() => denied,
                 Some(denied) = permit.withdrawn() => denied,
+                Some(denied) = HeldSeat::lost(permit.seat.as_deref()) => denied,
                 () = permit.shed.cancelled() => Denied::Overloaded,
             };
             permit.set_end(denied.slug());

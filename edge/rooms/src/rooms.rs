@@ -31,6 +31,7 @@ pub use self::{
 };
 use crate::{
     drain::Admission,
+    groups::Seats,
     room::{Room, Usage, now},
     roster::Elsewhere,
     sessions::Sessions,
@@ -82,6 +83,8 @@ pub struct Rooms {
     pub stop: CancellationToken,
     /// Takes the controller's messages for single members.
     pub direct: OnceLock<SendDirect>,
+    /// Who is in which breakout group.
+    pub seats: Seats,
     pub(crate) slots: Pool,
     linger: Duration,
     open: Mutex<HashMap<RoomName, Entry>>,
@@ -122,6 +125,7 @@ impl Rooms {
             movable: TaskTracker::new(),
             stop: CancellationToken::new(),
             direct: OnceLock::new(),
+            seats: Seats::default(),
             slots: node.pools().add("rooms per edge", config.limit),
             node,
             linger: config.linger,

@@ -40,8 +40,8 @@ pub(super) struct SessionRequest {
 /// A stream of a WebRTC session.
 #[derive(Deserialize, ToSchema)]
 struct SessionStream {
-    /// Chosen by the client. A new ID adds the stream. Of a known one only `height`, `screen` and `speaker` of a watched
-    /// stream can change.
+    /// Chosen by the client. A new ID adds the stream. Of a known one only `video_off`, and `height`, `screen` and `speaker`
+    /// of a watched stream, can change.
     id: u32,
     /// The stream's name.
     stream: String,
@@ -55,6 +55,9 @@ struct SessionStream {
     /// Whether the video is a shared screen.
     #[serde(default)]
     screen: bool,
+    /// Whether the publisher's video is off. The edge then drops its frames, and viewers get black.
+    #[serde(default)]
+    video_off: bool,
     /// Whether the video shows the active speaker.
     #[serde(default)]
     speaker: bool,
@@ -188,8 +191,13 @@ fn parse(
         body.map_err(|error| ApiError::new(error.status(), "invalid_body", error.body_text()))?;
     let wanted = request.streams.into_iter().map(|stream| {
         let role = match (stream.publish, stream.screen) {
-            (true, true) => Role::Publish(VideoSource::Screen),
-            (true, false) => Role::Publish(VideoSource::Camera),
+            (true, is_screen) => Role::Publish {
+                source: match is_screen {
+                    true => VideoSource::Screen,
+                    false => VideoSource::Camera,
+                },
+                is_video_off: stream.video_off,
+            },
             (false, is_screen) => Role::Watch(View {
                 height: stream.height,
                 is_screen,

@@ -18,6 +18,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::stream;
+use longspan_access::auth::Denied;
 use longspan_proto::{control, deck::MAX_BYTES, ids::Room};
 use longspan_recording::decks::{DeckError, Format, MAX_IMAGE_BYTES};
 use longspan_rooms::{Action, Permit, Protocol};
@@ -255,7 +256,7 @@ pub(super) async fn delete(
 
 /// Get a slide
 ///
-/// The token must allow watching the room. With `Range`, the response is 206 and has that part.
+/// The token must allow watching the room. A student gets only slides that the board has shown. With `Range`, the response is 206 and has that part.
 #[utoipa::path(get, path = "/rooms/{room}/decks/{deck}/{page}", operation_id = "get_slide", tag = "slides",
     params(
         ("room" = String, Path, description = "Room name"),
@@ -276,6 +277,18 @@ pub(super) async fn page(
         .decks
         .page(&permit.access.room, &format!("{deck}/{page}"), false)
         .await?;
+    let (room, slide) = (
+        shared.rooms.get(&permit.access.room)?,
+        (&*deck, page.parse().unwrap_or(0)),
+    );
+    if !shared
+        .messages
+        .allows_slide(room, &permit.access, slide)
+        .await
+    {
+        let why = "a student gets only slides that the board has shown".to_owned();
+        return Err(Denied::Forbidden(why).into());
+    }
     let format = Format::of(&image)
         .map_err(|why| DeckError::Unavailable(format!("the stored slide {why}")))?;
     let (status, content_range, range) = match part(request.get(header::RANGE), image.len() as u64)

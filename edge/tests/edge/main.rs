@@ -19,6 +19,7 @@ mod feeding;
 mod generations;
 mod goaway;
 mod grants;
+mod groups;
 mod leaders;
 mod logs;
 mod moves;

@@ -37,7 +37,7 @@ pub struct Client<'a> {
 /// A stream that a client wants in its session.
 #[derive(Debug, Clone)]
 pub struct Wanted {
-    /// Chosen by the client. Of a known ID only the view can change.
+    /// Chosen by the client. Of a known ID only the view can change, or whether the video is off.
     pub id: u32,
     /// The stream's name.
     pub stream: Stream,
@@ -55,7 +55,12 @@ pub enum Role {
     /// It watches the stream, and displays it like this.
     Watch(View),
     /// It publishes the stream.
-    Publish(VideoSource),
+    Publish {
+        /// What its video shows.
+        source: VideoSource,
+        /// Its video is dropped. Firefox repeats the last frame of a camera that was removed.
+        is_video_off: bool,
+    },
 }
 
 /// The streams of a request that were not added, by their IDs.
@@ -63,7 +68,7 @@ pub type Refusals = Vec<(u32, OpenError)>;
 
 enum Admitted {
     Viewer(Box<whep::Admitted>, View),
-    Publisher(Box<Permit>, VideoSource),
+    Publisher(Box<Permit>, Publishing),
 }
 
 impl Server {
@@ -133,7 +138,9 @@ impl Server {
                     .map(|wanted| wanted.role)
                 {
                     Some(Role::Watch(view)) => bundle.connection.set_view(id, view).await,
-                    Some(Role::Publish(_)) => {}
+                    Some(Role::Publish { is_video_off, .. }) => {
+                        bundle.connection.mute_video(id, is_video_off).await
+                    }
                     None => {
                         bundle.connection.detach(id).await;
                         bundle.streams.remove(&id);
@@ -160,7 +167,7 @@ impl Server {
         let (room, stream) = (client.room.clone(), wanted.stream.clone());
         let (protocol, action) = match wanted.role {
             Role::Watch(_) => (WHEP, Action::Watch(room, stream)),
-            Role::Publish(_) => (WHIP, Action::Publish(Some((room, stream)))),
+            Role::Publish { .. } => (WHIP, Action::Publish(Some((room, stream)))),
         };
         let credential = Credential {
             protocol,
@@ -170,13 +177,20 @@ impl Server {
         let user = permit.access.clone();
         let admitted = match wanted.role {
             Role::Watch(view) => Admitted::Viewer(Box::new(self.admit_viewer(permit)?), view),
-            Role::Publish(source) => {
+            Role::Publish {
+                source,
+                is_video_off,
+            } => {
                 self.streams
                     .rooms
                     .admission
                     .admit(WHIP)
                     .map_err(Refused::from)?;
-                Admitted::Publisher(Box::new(permit), source)
+                let publishing = Publishing {
+                    is_video_muted: is_video_off,
+                    ..Publishing::of(source)
+                };
+                Admitted::Publisher(Box::new(permit), publishing)
             }
         };
         Ok((user, admitted))
@@ -223,8 +237,8 @@ impl Server {
                 .start_playing(*viewer, connection, id, lines, view)
                 .await
                 .map(drop),
-            Ok((Admitted::Publisher(permit, source), lines)) => self
-                .start_publishing(*permit, &Publishing::of(source), connection, id, lines)
+            Ok((Admitted::Publisher(permit, publishing), lines)) => self
+                .start_publishing(*permit, &publishing, connection, id, lines)
                 .await
                 .map(drop),
             Err(error) => Err(error),

@@ -68,6 +68,16 @@ impl Connection {
         self.send(Command::SetView(self.id, id, view)).await;
     }
 
+    /// Drops the video of a published stream, or takes it again.
+    pub(crate) async fn mute_video(&self, id: StreamId, is_muted: bool) {
+        self.run(move |session, _, _| {
+            if let Some(receiver) = session.receiver(id) {
+                receiver.mute_video(is_muted);
+            }
+        })
+        .await;
+    }
+
     /// Has the worker do this to the session, unless that has ended.
     pub(crate) async fn run(
         &self,

@@ -75,15 +75,19 @@ impl Receiver {
     /// `lines` may have a section more than before.
     pub(super) fn set(&mut self, lines: Lines, publishing: &Publishing) {
         self.lines = lines;
-        if self.is_video_muted && !publishing.is_video_muted {
-            self.key_frames = KeyFrameRequests::default();
-        }
-        (self.is_audio_muted, self.is_video_muted) =
-            (publishing.is_audio_muted, publishing.is_video_muted);
+        self.is_audio_muted = publishing.is_audio_muted;
+        self.mute_video(publishing.is_video_muted);
         let paused = publishing.paused_layers.iter().map(|name| Rid::from(*name));
         if self.layers.set_paused(paused.collect()) {
             self.key_frames.need();
         }
+    }
+
+    pub(super) fn mute_video(&mut self, is_muted: bool) {
+        if self.is_video_muted && !is_muted {
+            self.key_frames = KeyFrameRequests::default();
+        }
+        self.is_video_muted = is_muted;
     }
 
     /// The audio's section and its level, if that has changed.

@@ -22,6 +22,7 @@ pub fn run(data: &[u8]) {
         assert_eq!(name.to_string(), text);
     }
 
+    let _ = longspan_recording::public::page(data);
     let mut lesson = Lesson::with_strokes();
     lesson.read(data);
     assert!(

@@ -1,8 +1,8 @@
 // The reference schema of a classroom (docs/developer/classroom.md): topics, keys and bodies of its messages,
-// and how to read them from the state. Pure; the backbone knows nothing of it.
+// and how to read them from the state. Pure.
 
 import { unpackStroke } from "./ink.js";
-import type { Entry, Message } from "./wire.js";
+import { type Entry, type Message, TOTALS } from "./wire.js";
 
 export { packStroke, unpackStroke } from "./ink.js";
 
@@ -40,16 +40,13 @@ export interface Mute { all: boolean; except?: string[] }
 export interface ChatRule { open: boolean }
 /** A chat message; with `group`, for the members of that breakout room. */
 export interface Chat { text: string; name?: string; group?: string }
-/** The open poll. `poll/open` */
-export interface Poll { id: string; question: string; options: string[]; open: boolean }
+/** The current poll. `counts`: its result, once it has ended. `poll/open` */
+export interface Poll { id: string; question: string; options: string[]; open: boolean; counts?: number[] }
 /** A member's vote; replaced by its vote in the next poll. `vote/MEMBER` */
 export interface Vote { poll: string; option: number }
 /** A camera or microphone: `on`, switched `off`, or why it cannot be used. */
 export type DeviceState = typeof DEVICE_STATES[number];
-/**
- * What a member reports about itself. It is the field `status` of `vote/MEMBER`: the only key that every student's token
- * can write without raising a hand.
- */
+/** What a member reports about itself. `longspan.status/MEMBER` */
 export interface Status {
   name?: string;
   /** In a room without tokens: the name of its current connection, if that is not `MEMBER` any more. */
@@ -148,8 +145,12 @@ const escaped = (member: string) => Array.from(new TextEncoder().encode(member),
 export const screenOf = (member: string) => streamWith(member, "-screen");
 
 export const ask = (body: Poll | null) => state("poll", "poll/open", body);
+/** Ends a poll, and makes its present counts the result. */
+export const endPoll = (from: State, poll: Poll) => ask({ ...poll, open: false, counts: countOf(from, poll) });
 export const vote = (member: string, body: Vote) => state("vote", `vote/${member}`, body);
-/** A member's status, together with its vote, which shares the key. */
+/** A grant for the member's vote covers it. */
+export const setStatus = (member: string, status: Status) => state("longspan.status", `longspan.status/${member}`, status);
+/** @deprecated It writes the vote again with each status. Use `setStatus` and `vote`. */
 export const report = (member: string, status: Status, vote: Vote | null) => state<Partial<Vote> & { status: Status }>("vote", `vote/${member}`, { ...vote, status });
 
 export const divide = (body: Breakout | null) => state("breakout", "breakout/open", body);
@@ -264,7 +265,9 @@ export function invitationOf(from: State, member: string): number | null {
 
 /** The valid fields of a member's status. */
 export function statusOf(from: State, member: string): Status {
-  const status = read<{ status: object }>(from, `vote/${member}`, (body) => typeof body.status === "object" && body.status !== null)?.status ?? {};
+  // `report` and recordings of release 0.9 have it in the key of the vote.
+  const status = read<object>(from, `longspan.status/${member}`, () => true)
+    ?? read<{ status: object }>(from, `vote/${member}`, (body) => typeof body.status === "object" && body.status !== null)?.status ?? {};
   return Object.fromEntries(Object.entries(status).filter(([field, value]) => {
     if (field === "camera" || field === "microphone") return DEVICE_STATES.includes(value);
     return typeof value === (field === "speaking" ? "boolean" : "string");
@@ -280,8 +283,10 @@ export const pollOf = (from: State) => read<Poll>(from, "poll/open", ({ id, ques
   typeof id === "string" && typeof question === "string" && Array.isArray(options)
   && options.length <= MAX_OPTIONS && options.every((option: unknown) => typeof option === "string")));
 
-/** Votes for each option of a poll. */
-export function countOf(from: State, { id, options }: Poll): number[] {
+/** Votes for each option of a poll. A student has them once she has voted, or the poll has ended. */
+export function countOf(from: State, { id, options, open, counts: result }: Poll): number[] {
+  const totals = read<{ counts: unknown }>(from, TOTALS, ({ poll }) => poll === id)?.counts;
+  for (const known of [!open && result, totals]) if (Array.isArray(known) && known.length === options.length && known.every(isNumber)) return [...known];
   const counts = options.map(() => 0);
   for (const { entry } of under(from, "vote/")) {
     const { poll, option } = (entry.body ?? {}) as Partial<Vote>;

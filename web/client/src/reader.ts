@@ -5,7 +5,7 @@
 // one writes: edges leave them out for a member that lags. Lost messages are reported as a `gap`,
 // followed by the new state.
 
-import type { Entry, Ev, FromEdge, Resume } from "./wire.js";
+import { type Entry, type Ev, type FromEdge, type Resume, TOTALS } from "./wire.js";
 
 /** Most messages held back while a state arrives in parts. An edge never sends more. */
 const MAX_HELD = 4_096;
@@ -99,6 +99,8 @@ export class Reader {
   }
 
   private ordered(ev: Ev): ReaderEvent[] {
+    // The totals have no place in the log, but are read like a key.
+    if (ev.key === TOTALS && ev.from === "") this.write(TOTALS, ev, this.seq);
     if (ev.seq === undefined) return [{ type: "ev", ...ev }];
     if (ev.seq <= this.seq) return [];
     this.skipped -= ev.seq - this.seq - 1;

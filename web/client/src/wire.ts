@@ -2,6 +2,9 @@
 
 export const PROTOCOL = "longspan.v1+json";
 
+/** The topic and key of the totals of a poll, which edges send to students in place of others' votes. */
+export const TOTALS = "longspan.totals";
+
 /** The largest message that an edge accepts, in bytes of JSON. */
 export const MAX_MESSAGE = 100 << 10;
 /** The maximum nesting depth of a body. */

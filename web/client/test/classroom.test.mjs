@@ -37,6 +37,16 @@ test("only votes for this poll and its options count, one for each member", () =
   assert.deepEqual(countOf(state, pollOf(state)), [1, 1]);
 });
 
+test("the edge's totals stand for the votes, and a poll that has ended keeps its result", () => {
+  const { vote, endPoll, pollOf, countOf } = classroom;
+  const poll = { id: "p", question: "?", options: ["yes", "no"], open: true };
+  const own = vote("ann", { poll: "p", option: 0 });
+  const withTotals = (id) => stateOf(own, { key: "longspan.totals", body: { poll: id, counts: [3, 4] } });
+  assert.deepEqual([countOf(withTotals("p"), poll), countOf(withTotals("earlier"), poll)], [[3, 4], [1, 0]]);
+  const late = stateOf(own, endPoll(stateOf(own), poll), vote("ann", { poll: "p", option: 1 }), vote("ben", { poll: "p", option: 1 }));
+  assert.deepEqual(countOf(late, pollOf(late)), [1, 0]);
+});
+
 test("mute all exempts listed members and those on stage with audio; invalid bodies are ignored", () => {
   const { mute, stage, isMuted, muteOf, isChatOpen, chatRule, pollOf, seat, seatOf } = classroom;
   const state = stateOf(mute({ all: true, except: ["ann"] }), chatRule(false), seat("ann", { room: "math-2" }));
@@ -73,7 +83,7 @@ test("a muted speaker keeps its place and its invitation", () => {
   assert.equal(allowAudio(state, "cy", true), null);
 });
 
-test("a status shares its key with a vote, and its invalid fields are ignored", () => {
+test("a status is also read from the key of a vote, and its invalid fields are ignored", () => {
   const { countOf, report, statusOf, voteOf } = classroom;
   const vote = { poll: "p", option: 1 };
   const state = stateOf(report("ann", { camera: "busy", microphone: "<b>", name: {}, speaking: true }, vote), report("ben", {}, null));

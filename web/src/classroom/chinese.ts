@@ -90,6 +90,7 @@ export const chinese: Record<Key, string> = {
   "link.expired": "你的链接已过期，请索取新的链接。", "link.invalid": "此链接不完整或无效，请索取新的链接。",
   "link.denied": "此链接无权进入本课堂，请索取新的链接。",
   "failed.forbidden": "你没有执行此操作的权限。", "failed.full": "课堂的存储空间已满，请清空不再需要的页面。",
+  "failed.pollEnded": "投票已结束，你的选择未被计入。",
   "failed.conflict": "其他人刚刚做了更改，请重试。", "failed.busy": "操作过于频繁，请重试。", "failed.tooLarge": "内容过大，无法发送。",
   undo: "撤销", "tool.eraser": "橡皮擦",
   tools: "工具", "tool.pen": "画笔", "tool.pointer": "激光笔", "tool.text": "文字", "tool.arrow": "箭头", "tool.rectangle": "矩形", "tool.ellipse": "椭圆",

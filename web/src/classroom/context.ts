@@ -1,6 +1,6 @@
 // What the parts of a lesson share.
 
-import type { DeviceState, Status, Vote } from "../../client/src/classroom";
+import type { DeviceState, Status } from "../../client/src/classroom";
 import { type Client, isEarly, isFinal, isFull, type Message, type Presence, type Replay } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import type { Group } from "./breakout";
@@ -43,6 +43,8 @@ export interface LessonContext {
   readonly isTeacher: boolean;
   /** A teacher who is no assistant: she records and ends the class, and others follow her view of the board. */
   readonly isPresenter: boolean;
+  /** The edges give this user every group, vote and slide. */
+  readonly isStaff: boolean;
   readonly mayDraw: boolean;
   readonly moderation: Moderation;
   /** The code of the error with which the room refuses this member: for good, or while it is full. */
@@ -64,7 +66,6 @@ export interface LessonContext {
   publish(message: Message, options?: PublishOptions): Promise<boolean>;
   /** Changes fields of this member's status. */
   report(status: Status): void;
-  vote(vote: Vote): void;
   /** Enters a breakout room; null: the main room. */
   enter(group: string | null): void;
   /** Shows the poll to a student who is not typing, and whose focus is not in another tab. Returns whether it did. */

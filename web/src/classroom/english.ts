@@ -88,6 +88,7 @@ export const english = {
   "link.expired": "Your link has expired. Ask for a new one.", "link.invalid": "This link is incomplete or not valid. Ask for a new one.",
   "link.denied": "This link does not admit you to this class. Ask for a new one.",
   "failed.forbidden": "You are not allowed to do that.", "failed.full": "The class has no space left for this. Clear pages that you no longer need.",
+  "failed.pollEnded": "The poll has ended. Your vote was not counted.",
   "failed.conflict": "Someone else has just changed this. Try again.", "failed.busy": "Too much was sent at once. Try again.", "failed.tooLarge": "This is too large to send.",
   undo: "Undo", "tool.eraser": "Eraser",
   tools: "Tool", "tool.pen": "Pen", "tool.pointer": "Pointer", "tool.text": "Text", "tool.arrow": "Arrow", "tool.rectangle": "Rectangle", "tool.ellipse": "Ellipse",

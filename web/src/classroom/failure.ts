@@ -4,6 +4,7 @@ import { hasText, type Key, t } from "./text";
 
 const CAUSES: [codes: RegExp, text: Key][] = [
   [/^chat_locked$/, "chatClosed"],
+  [/^poll_ended$/, "failed.pollEnded"],
   [/^token_expired$/, "link.expired"],
   [/^token_/, "link.invalid"],
   [/^(forbidden|webhook_denied)/, "failed.forbidden"],

@@ -41,7 +41,7 @@ export class Groups {
     const count = Number(this.count.value);
     const rooms = Array.from({ length: count }, (_, i) => ({ room: `${room}-${i + 1}`, title: t("group", i + 1) }));
     const members = [...roster.keys()].filter((member) => !names.includes(member) && !this.lesson.appUsers.lacksPage(member));
-    // Seats first: without one, a member may enter any group.
+    // Seats first: a member without one may choose its group.
     const seated = members.map((member, i) => this.lesson.publish(schema.seat(member, { room: `${room}-${i % count + 1}` })));
     await this.lesson.publish(schema.divide({ rooms, inside: true }), { ready: Promise.all([...seated, this.lesson.moderation.openGroups(members)]) });
   }

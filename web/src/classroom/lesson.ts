@@ -5,6 +5,7 @@
 
 import * as schema from "../../client/src/classroom";
 import { type Client, connect, type Ev, isEarly, isFinal, isFull, type LongspanError, type Message, type Presence, type Replay, type ReplayEvent, RoomAdmin, startTime } from "../../client/src/index";
+import { TOTALS } from "../../client/src/wire";
 import { byId, element, update } from "../shared/dom";
 import { holdsFocus } from "../shared/focus";
 import { Tabs } from "../shared/tabs";
@@ -13,7 +14,7 @@ import { userToken } from "./api";
 import { AppMutes } from "./app-mutes";
 import { AppUsers, candidates } from "./app-users";
 import { Board } from "./board/board";
-import { type Group, groupsFor } from "./breakout";
+import { type Group, groupsFor, seatFor } from "./breakout";
 import { Captions } from "./captions";
 import { Chat } from "./chat";
 import { type LessonContext, type PublishOptions, refusalText, shortName } from "./context";
@@ -26,7 +27,7 @@ import { OwnStatus } from "./own-status";
 import { People } from "./people";
 import { PollTab } from "./poll";
 import { acrossReload } from "./reload";
-import { canDraw, canTeach, identityIn, isRoomAdmin, nameIn, roleIn, staffRoleIn } from "./role";
+import { canDraw, canTeach, identityIn, isRoomAdmin, nameIn, receivesAll, roleIn, staffRoleIn } from "./role";
 import { rosterOf } from "./roster";
 import { sheetIn, ShownState } from "./shown-state";
 import { t } from "./text";
@@ -41,6 +42,7 @@ const role = roleIn(userToken ?? "");
 const hasOwnPen = canDraw(userToken ?? "");
 
 export class Lesson implements LessonContext {
+  readonly isStaff = userToken === null || receivesAll(userToken);
   me = "";
   names: string[] = [];
   edge = "";
@@ -201,9 +203,12 @@ export class Lesson implements LessonContext {
   }
 
   report(status: schema.Status): void { this.own?.change(status); }
-  vote(vote: schema.Vote): void { if (this.own) void this.publish(this.own.withVote(vote)); }
 
   enter(group: string | null): void {
+    // Edges admit a student only to the group of her seat, so one without a seat takes it.
+    if (group !== null && !this.isStaff && seatFor(this.state, this.names)?.room !== group) {
+      void this.publish({ ...schema.seat(this.me, { room: group }), if: this.liveState.get(`breakout/to/${this.me}`)?.revision ?? 0 });
+    }
     this.wantedGroup = group;
     history.replaceState(null, "", Groups.linkTo(group));
     this.update();
@@ -265,13 +270,14 @@ export class Lesson implements LessonContext {
   }
 
   private receive(event: Ev, from: Replay | null): void {
-    if (event.class === "state") (from ? this.recorded : this.live).refresh(event.key ?? "");
+    const isKey = event.class === "state" || event.key === TOTALS;
+    if (isKey) (from ? this.recorded : this.live).refresh(event.key ?? "");
     this.writer?.confirm();
     if (event.topic === "chat" && event.class === "log") (from ? this.chat.recorded : this.chat.live).receive(event);
     if (event.topic === "board" && from === this.replay) this.board.receive(event);
     if (event.topic === "poll" && from === this.replay) this.poll.receive();
     if (event.topic === "caption" && from === this.replay) this.captions.receive(event);
-    if (event.class === "state" || event.topic === "board") this.keyChanged(event.key);
+    if (isKey || event.topic === "board") this.keyChanged(event.key);
     else if (event.class === "log") this.chat.redraw();
   }
 
@@ -289,7 +295,8 @@ export class Lesson implements LessonContext {
       this.canUpdate = true;
       this.present = this.replay?.presence ?? this.livePresent;
       this.roster = rosterOf(this.state, this.present.members);
-      this.group = groupsFor(this.liveState, this.names, this.isTeacher).find(({ room }) => room === this.wantedGroup) ?? null;
+      const groups = this.isStaff ? groupsFor(this.liveState, this.names, this.isTeacher) : [seatFor(this.live.general, this.names)];
+      this.group = groups.find((group) => group?.room === this.wantedGroup) ?? null;
       if (this.log && this.wantedGroup !== null && !this.group) this.enter(null);
       this.report({ name: this.name || undefined, alias: this.names[0] === this.me ? undefined : this.names[0], group: this.group?.room });
       const isListed = this.livePresent.isWhole && this.livePresent.members.includes(this.me);

@@ -1,12 +1,10 @@
-// Publishes this member's status when it changes. The status shares its key with the member's vote.
+// Publishes this member's status when it changes.
 
-import { report, type Status, statusOf, type Vote, voteOf } from "../../client/src/classroom";
-import type { Client, Message } from "../../client/src/index";
+import { setStatus, type Status, statusOf } from "../../client/src/classroom";
+import type { Client } from "../../client/src/index";
 
 export class OwnStatus {
   private status: Status = {};
-  /** The vote cast on this page, which may not be in the state yet. */
-  private vote: Vote | null = null;
   /** The status that the room has or will have, as JSON; null before the state is loaded. */
   private published: string | null = null;
 
@@ -20,15 +18,7 @@ export class OwnStatus {
     const json = JSON.stringify(this.status);
     if (this.published === null || json === this.published) return;
     this.published = json;
-    // The lesson works without it, as it must where a token has no grant for votes.
-    this.client.publish(this.message()).catch(() => {});
+    // The lesson works without it, as it must where a token has no grant for it.
+    this.client.publish(setStatus(this.member, { ...this.status })).catch(() => {});
   }
-
-  /** The message that casts a vote and keeps the status. */
-  withVote(vote: Vote): Message {
-    this.vote = vote;
-    return this.message();
-  }
-
-  private message(): Message { return report(this.member, { ...this.status }, this.vote ?? voteOf(this.client.state, this.member)); }
 }

@@ -22,8 +22,9 @@ export class PollTab {
       const poll = schema.pollOf(lesson.state);
       const { key, option } = (target as Element).closest("button")?.dataset ?? {};
       if (!poll || !key?.startsWith(`${poll.id} `)) return;
-      if (option !== undefined) lesson.vote({ poll: poll.id, option: Number(option) });
-      else void lesson.publish(schema.ask(key.endsWith(" remove") ? null : { ...poll, open: key.endsWith(" open") }));
+      if (option !== undefined) void lesson.publish(schema.vote(lesson.me, { poll: poll.id, option: Number(option) }));
+      else if (key.endsWith(" close")) void lesson.publish(schema.endPoll(lesson.state, poll));
+      else void lesson.publish(schema.ask(key.endsWith(" remove") ? null : { ...poll, open: true, counts: undefined }));
     });
     byId("ask").addEventListener("submit", async (event) => {
       event.preventDefault();

@@ -50,6 +50,9 @@ export function titleIn(token: string, room: string): string {
 /** Whether the edges enforce its user's decisions. */
 export const isRoomAdmin = (token: string) => (claimsOf(token)?.video?.roomAdmin ?? isStaff(token)) === true;
 
+/** Whether the edges give its user every group, vote and slide. */
+export const receivesAll = (token: string) => isStaff(token) || isRoomAdmin(token);
+
 export const canReplay = (token: string) => claimsOf(token)?.video?.canReplay !== false;
 
 function claimsOf(token: string): Claims | null {

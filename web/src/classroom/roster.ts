@@ -10,7 +10,7 @@ export const GUEST = /^m-([0-9a-f]{4})[0-9a-f]{12}$/;
 export function rosterOf(state: Client["state"], present: readonly string[]): Map<string, Status> {
   const firstNames = new Map<string, string>();
   for (const key of state.keys()) {
-    const member = key.startsWith("vote/m-") ? key.slice("vote/".length) : "";
+    const member = /^(?:longspan\.status|vote)\/(m-.*)/.exec(key)?.[1] ?? "";
     const alias = GUEST.test(member) && statusOf(state, member).alias;
     if (alias && GUEST.test(alias)) firstNames.set(alias, member);
   }

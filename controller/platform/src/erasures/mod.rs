@@ -3,7 +3,7 @@
 //! An erasure is stored with the change that causes it (`Erasures::plan`), and is pending until all have applied it.
 //!
 //! * `resource`: what is stored; `requests`: removes rooms and erases participants; `kept`: what that cannot change.
-//! * `progress`: applies erasures; `tombstone`: remembers them, and repeats them after a restore.
+//! * `progress`: applies erasures; `tombstone`: what is remembered of them; `restores`: repeats them.
 //! * `empty_start`: clears a room for a new class.
 
 mod empty_start;
@@ -11,6 +11,7 @@ mod kept;
 mod progress;
 mod requests;
 mod resource;
+mod restores;
 mod tombstone;
 
 use std::collections::BTreeMap;

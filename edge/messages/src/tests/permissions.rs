@@ -4,17 +4,17 @@ use longspan_proto::user_token::Role;
 
 use super::*;
 
-fn grants_of(role: Role) -> Grants {
+pub(super) fn grants_of(role: Role) -> Grants {
     Grants::of_token(Some(role), None, false, "anna").unwrap()
 }
 
-fn student() -> Fixture {
+pub(super) fn student() -> Fixture {
     Fixture::joined(Limits::default(), grants_of(Role::Student))
 }
 
 impl Fixture {
     /// Commits the first message of a session.
-    fn set(&mut self, from: &str, key: &str, body: Value) {
+    pub(super) fn set(&mut self, from: &str, key: &str, body: Value) {
         let seq = self.view.seq() + 1;
         self.view.apply(Envelope {
             room: room(),
@@ -53,7 +53,7 @@ impl Fixture {
     }
 }
 
-fn outcome(actions: &[Value]) -> String {
+pub(super) fn outcome(actions: &[Value]) -> String {
     actions[0]["error"].as_str().unwrap_or("sent").to_owned()
 }
 

@@ -22,6 +22,16 @@ impl Body {
         Body(Value::Null)
     }
 
+    /// A body with this JSON value.
+    pub fn from_json(value: serde_json::Value) -> Body {
+        serde_json::from_value(value).unwrap_or(Body::null())
+    }
+
+    /// The body as JSON members receive it; null if it has a number beyond 64 bits.
+    pub fn to_json(&self) -> serde_json::Value {
+        serde_json::to_value(self).unwrap_or_default()
+    }
+
     /// Whether it is null.
     pub fn is_null(&self) -> bool {
         self.0.is_null()

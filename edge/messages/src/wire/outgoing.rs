@@ -10,6 +10,10 @@ use longspan_proto::wire::envelope::{Class, Envelope};
 use serde::Serialize;
 
 use super::{Body, Encoding};
+use crate::classroom::{Privacy, Vote};
+
+/// The topic of a message that stands for one that its recipient may not read.
+const WITHHELD: &str = "longspan.withheld";
 
 /// A message to a member.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -212,6 +216,8 @@ pub struct Event {
     cbor: OnceLock<Bytes>,
     /// As an entry of the state, by encoding.
     entries: [OnceLock<Bytes>; 2],
+    privacy: Option<Box<Privacy>>,
+    substitute: OnceLock<Arc<Event>>,
 }
 
 #[derive(Serialize)]
@@ -231,7 +237,20 @@ struct Ev<'a> {
 impl Event {
     /// A message from the leader of the room's log.
     pub fn new(message: Envelope) -> Event {
+        Event::replacing(message, None)
+    }
+
+    /// The same, if it replaces `before` in the state.
+    pub fn replacing(message: Envelope, before: Option<&Event>) -> Event {
+        let privacy = Privacy::of(
+            &message.topic,
+            message.key.as_deref(),
+            || Body::from_bytes(&message.body).to_json(),
+            || before.map(Event::body).unwrap_or_default(),
+        );
         Event {
+            privacy: privacy.map(Box::new),
+            substitute: OnceLock::new(),
             message,
             json: OnceLock::new(),
             cbor: OnceLock::new(),
@@ -242,6 +261,57 @@ impl Event {
     /// The message.
     pub fn message(&self) -> &Envelope {
         &self.message
+    }
+
+    /// Its body as JSON.
+    pub fn body(&self) -> serde_json::Value {
+        Body::from_bytes(&self.message.body).to_json()
+    }
+
+    /// None if everybody may read it.
+    pub fn privacy(&self) -> Option<&Privacy> {
+        self.privacy.as_deref()
+    }
+
+    /// The vote in it.
+    pub fn vote(&self) -> Option<&Vote> {
+        match self.privacy()? {
+            Privacy::Vote(private) => private.vote.as_ref(),
+            Privacy::Group(_) => None,
+        }
+    }
+
+    /// What the state has in its place for those who may not read it.
+    pub fn public_part(&self) -> Option<Arc<Event>> {
+        match self.privacy()? {
+            Privacy::Vote(vote) if !vote.public.is_null() => Some(self.with_body(&vote.public)),
+            _ => None,
+        }
+    }
+
+    /// The message that they receive in its place, with the same `seq`.
+    pub fn substitute(&self) -> &Arc<Event> {
+        self.substitute.get_or_init(|| match self.privacy() {
+            Some(Privacy::Vote(vote)) if vote.is_public_new => self.with_body(&vote.public),
+            _ => Arc::new(Event::new(Envelope {
+                class: match self.message.class {
+                    Class::Ephemeral => Class::Ephemeral,
+                    Class::Log | Class::State => Class::Log,
+                },
+                topic: WITHHELD.into(),
+                key: None,
+                from: String::new(),
+                body: Bytes::new(),
+                ..self.message.clone()
+            })),
+        })
+    }
+
+    fn with_body(&self, body: &serde_json::Value) -> Arc<Event> {
+        Arc::new(Event::new(Envelope {
+            body: Body::from_json(body.clone()).to_bytes(),
+            ..self.message.clone()
+        }))
     }
 
     /// Its approximate memory in bytes: the message, and both encodings.

@@ -302,6 +302,7 @@ async fn bans_revocations_and_erasures_outlast_an_older_store_and_a_restart_of_e
         .await;
     };
     let north = School::create(&admin, "north").await;
+    run(&backbone, "room create math --tenant north");
     restart(&["controller-1"], &store, &backup).await;
     let ben = School::create(&admin, "south").await.student("math", "ben");
     until(&hk.http, &ben, "south").await;

@@ -35,8 +35,8 @@ export interface StreamOptions extends Events<Link> {
   room: string;
   stream: string;
   token?: Token | undefined;
-  /** Whether it is a shared screen, and the height at which it is displayed. */
-  view(): { screen: boolean; height?: number | undefined };
+  /** Whether it is a shared screen, the height at which it is displayed, and whether its publisher has turned the video off. */
+  view(): { screen: boolean; height?: number | undefined; video_off?: boolean };
   /** Adds what is sent or received. */
   prepare(sections: Sections): void;
   /** The edge has paused the video for lack of bandwidth, or resumed it. */

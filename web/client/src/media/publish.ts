@@ -92,6 +92,9 @@ export class Publisher extends Emitter<PublishEvent> {
   /** Stops publishing and releases the devices that this publisher opened. */
   close(): void { this.end(null); }
 
+  /** Firefox keeps sending the last frame of a track that was removed or has ended. */
+  private get isCameraOff(): boolean { return this.content === "camera" && this.tracks.video?.readyState !== "live"; }
+
   private async start(): Promise<void> {
     const { media: wanted = { audio: true, video: CAMERA } } = this.options;
     // `replace` may have been called already.
@@ -125,6 +128,7 @@ export class Publisher extends Emitter<PublishEvent> {
     const isNewContent = content !== this.content;
     this.content = content;
     if (isNewContent) this.sessions?.renew();
+    this.sessions?.changed?.(false);
     if (this.tracks.video?.getSettings().displaySurface) keepFramesComing(this.tracks.video);
     await Promise.all(this.connections().map((connection) => this.send(connection)));
     for (const track of before) if (!media.getTracks().includes(track)) track.stop();
@@ -136,6 +140,7 @@ export class Publisher extends Emitter<PublishEvent> {
     const kind = KINDS.find((kind) => this.tracks[kind] === target);
     if (!kind) return;
     const track = this.tracks[kind]!;
+    this.sessions?.changed?.(false);
     this.emit({ type: "ended", kind });
     if (this.own.has(track)) after(REOPEN_MS, () => void this.reopen(kind, track));
   };
@@ -170,7 +175,7 @@ export class Publisher extends Emitter<PublishEvent> {
     const { room, stream, token, session } = this.options;
     const options: StreamOptions = {
       protocol: "whip", room, stream, token,
-      view: () => ({ screen: this.content === "screen" }),
+      view: () => ({ screen: this.content === "screen", video_off: this.isCameraOff }),
       prepare: (connection) => this.prepare(connection),
       use: (link) => { this.link = link; },
       retire: (peer) => this.retire(peer),
@@ -229,18 +234,20 @@ export class Publisher extends Emitter<PublishEvent> {
   }
 
   private async fit(connection: Sections): Promise<void> {
-    if (connection.remoteDescription) await Promise.all(connection.getTransceivers().map(({ sender }) => this.fitEncodings(sender)));
+    if (connection.remoteDescription) await Promise.all(connection.getTransceivers().map(({ sender, receiver }) => this.fitEncodings(sender, receiver.track.kind)));
   }
 
-  private async fitEncodings(sender: RTCRtpSender): Promise<void> {
+  private async fitEncodings(sender: RTCRtpSender, kind: string): Promise<void> {
     const { track } = sender;
-    if (!track) return;
+    const isOff = kind === "video" && this.isCameraOff;
+    if (!track && !isOff) return;
     const parameters = sender.getParameters();
-    const layers = track.kind === "video" ? layersOf(sizeOf(track), this.content, parameters.encodings.length) : [audioOf(track, this.content)];
+    const layers = !track || isOff ? parameters.encodings.map(() => ({ active: false }))
+      : kind === "video" ? layersOf(sizeOf(track), this.content, parameters.encodings.length) : [audioOf(track, this.content)];
     if (this.fitted.get(sender) === JSON.stringify(layers)) return;
     parameters.encodings = parameters.encodings.map((encoding, i) => ({ ...encoding, ...layers[i] }));
     // Otherwise a busy processor scales the source down, below the size that the layers were chosen for.
-    if (track.kind === "video") parameters.degradationPreference = "maintain-resolution";
+    if (kind === "video") parameters.degradationPreference = "maintain-resolution";
     // After a failure the next check tries again.
     await sender.setParameters(parameters).then(() => this.fitted.set(sender, JSON.stringify(layers)), () => {});
   }

@@ -52,6 +52,8 @@ export class SharedSession {
         this.schedule();
       },
       changed: (isSpeaking) => {
+        // A camera that is turned off must not wait.
+        if (stream.protocol === "whip") return this.schedule();
         // The last speaker stays the active one until another begins.
         if (isSpeaking) this.speaker = stream;
         if (this.hasNewViews) return;

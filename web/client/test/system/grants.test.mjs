@@ -17,10 +17,10 @@ test("students and teachers may publish what the schema says", async () => {
     await within("both are in the room", () => anna.phase === "open" && li.phase === "open");
     assert.deepEqual([anna.member, li.member], ["anna", "ms-li"]);
 
-    const { raiseHand, lowerHand, stage, say, chatRule, mute, turnTo, stroke, drawing, ask, vote, divide, seat, report } = classroom;
+    const { raiseHand, lowerHand, stage, say, chatRule, mute, turnTo, stroke, drawing, ask, vote, divide, seat, report, setStatus } = classroom;
     const line = { points: [0, 0, 9, 9], color: "#000", width: 40 };
     const poll = { id: "p", question: "?", options: ["yes", "no"], open: true };
-    const everybody = (me) => [say("hello"), raiseHand(me), vote(me, { poll: "p", option: 0 }), report(me, { camera: "off" }, null), lowerHand(me)];
+    const everybody = (me) => [say("hello"), raiseHand(me), vote(me, { poll: "p", option: 0 }), report(me, { camera: "off" }, null), setStatus(me, {}), lowerHand(me)];
     const teacher = [
       chatRule(true), mute({ all: true }), mute(null), lowerHand("anna"), stage("anna", { audio: true, video: true }), stage("anna", null),
       turnTo({ page: 2 }), stroke(2, "a", line), drawing("ms-li", { ...line, page: 2 }), stroke(2, "a", null),
@@ -28,7 +28,7 @@ test("students and teachers may publish what the schema says", async () => {
     ];
     for (const message of everybody("anna")) await anna.publish(message);
     for (const message of [...everybody("ms-li"), ...teacher]) await li.publish(message);
-    for (const message of [...teacher.filter(({ key }) => key !== "hand/anna"), raiseHand("ms-li"), vote("ms-li", { poll: "p", option: 0 })]) {
+    for (const message of [...teacher.filter(({ key }) => key !== "hand/anna"), raiseHand("ms-li"), vote("ms-li", { poll: "p", option: 0 }), setStatus("ms-li", {})]) {
       await assert.rejects(anna.publish(message), ({ code }) => /^forbidden/.test(code), `${message.topic} ${message.key}`);
     }
     // She was refused a lot, and is as good as before.

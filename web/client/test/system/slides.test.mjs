@@ -1,7 +1,7 @@
 // Slides through the edges' API: where they are stored, who gets them, and what is refused.
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { test } from "node:test";
 import { Backbone, within } from "../backbone.mjs";
 import { useMinio } from "../minio.mjs";
@@ -36,15 +36,15 @@ test("slides cross the backbone once, outlast their edge, and obey tokens, limit
   assert.deepEqual(json("deck", "ls", "math").map(({ id, store }) => [id, store]), [[deck.id, "main"]]);
 
   const before = [await reads(hk), await reads(sg)];
-  const responses = await Promise.all(Array.from({ length: 20 }, () => call(hk, `/${deck.id}/1`, anna)));
+  const responses = await Promise.all(Array.from({ length: 20 }, () => call(hk, `/${deck.id}/1`, teacher)));
   for (const response of responses) assert.ok((await bytesOf(response)).equals(NOISE));
   assert.deepEqual([await reads(hk) - before[0], await reads(sg) - before[1]], [0, 1], "only the edge in the store's country reads it, once");
   for (const [page, type] of [[1, "png"], [2, "jpeg"], [3, "webp"]]) {
-    const { headers } = await call(sg, `/${deck.id}/${page}`, anna);
+    const { headers } = await call(sg, `/${deck.id}/${page}`, teacher);
     assert.deepEqual([headers.get("content-type"), headers.get("x-content-type-options")], [`image/${type}`, "nosniff"]);
   }
 
-  const part = (range) => call(hk, `/${deck.id}/1`, anna, { headers: { range } });
+  const part = (range) => call(hk, `/${deck.id}/1`, teacher, { headers: { range } });
   assert.ok((await bytesOf(part("bytes=100-199"))).equals(NOISE.subarray(100, 200)));
   assert.equal((await part(`bytes=${NOISE.length}-`)).status, 416);
   assert.equal(json("deck", "ls")[0].expires_ms, deck.expires_ms, "a deck that is read outside a class is kept as long as before");
@@ -79,14 +79,14 @@ test("slides cross the backbone once, outlast their edge, and obey tokens, limit
   assert.throws(() => backbone.longspan("recording", "store", "rm", "main"), /has decks of slides/);
 
   backbone.longspan("lab", "node", "kill", hk.id);
-  assert.ok((await bytesOf(call(sg, `/${deck.id}/4`, anna))).equals(NOISE), "the edge that took them is gone");
+  assert.ok((await bytesOf(call(sg, `/${deck.id}/4`, teacher))).equals(NOISE), "the edge that took them is gone");
   backbone.longspan("lab", "node", "restart", hk.id);
   backbone.longspan("lab", "node", "kill", sg.id);
-  await within("the other edge reads the store itself", async () => (await call(hk, `/${deck.id}/2`, anna).catch(() => null))?.ok);
+  await within("the other edge reads the store itself", async () => (await call(hk, `/${deck.id}/2`, teacher).catch(() => null))?.ok);
   backbone.longspan("lab", "node", "restart", sg.id);
 
   const second = await within("the edge is back", () => add(sg, [tiny]).then((response) => response.ok && response.json(), () => null));
-  assert.ok((await call(hk, `/${second.id}/1`, anna)).ok);
+  assert.ok((await call(hk, `/${second.id}/1`, teacher)).ok);
   assert.ok((await call(sg, `/${second.id}`, teacher, { method: "DELETE" })).ok);
   await within("other edges refuse a deleted deck", async () => (await call(hk, `/${second.id}/1`, anna)).status === 404);
 
@@ -95,4 +95,38 @@ test("slides cross the backbone once, outlast their edge, and obey tokens, limit
   backbone.longspan("room", "rm", "math", "--reason", "test");
   await within("erasure deletes the pages", async () => (await store.objects()).length === 0);
   assert.deepEqual(json("deck", "ls"), []);
+});
+
+test("a student gets no slide before it is shown, and a recording's link has neither that nor breakout groups", async (t) => {
+  const backbone = await Backbone.start(["hk"]);
+  t.after(() => backbone.stop());
+  const { http, rtmp } = backbone.edge("hk");
+  const [teacher, anna] = [await tokenOf(backbone, "ms-li"), await tokenOf(backbone, "anna")];
+  const body = new FormData();
+  for (const page of PAGES) body.append("page", new Blob([page]));
+  const deck = await within("slides are taken", async () => (await (await fetch(`${http}/rooms/math/decks?token=${teacher}`, { method: "POST", body })).json()).id);
+  for (const stream of ["ms-li", "ms-li~g1"]) {
+    const encoder = spawn("ffmpeg", ["-re", "-f", "lavfi", "-i", "testsrc2=size=160x90:rate=10", "-c:v", "libx264", "-preset", "ultrafast", "-g", "10",
+      "-pix_fmt", "yuv420p", "-f", "flv", `${rtmp}/live/math/${stream}?token=${teacher}`], { stdio: "ignore" });
+    t.after(() => encoder.kill("SIGKILL"));
+  }
+  await within("both are published", async () => (await (await fetch(`${http}/rooms/math?token=${teacher}`)).json()).streams?.length === 2);
+  const { id } = JSON.parse(backbone.longspan("recording", "start", "math", "-o", "json"));
+  const link = await within("it has a link", () => backbone.longspan("recording", "link", id).trim());
+  const status = async (url) => (await fetch(url)).status;
+  const gets = async (page) => [await status(`${http}/rooms/math/decks/${deck}/${page}?token=${anna}`), await status(`${link}slides/${deck}/${page}`)].join();
+  const turnTo = (page) => backbone.longspan("message", "set", "math", "board", "board/page", JSON.stringify({ deck, page }));
+
+  backbone.longspan("message", "send", "math", "chat", JSON.stringify({ text: "among us", group: "math-1" }));
+  turnTo(1);
+  await within("she gets the slide that is shown", async () => await gets(1) === "200,200");
+  assert.equal(await gets(2), "403,404");
+  turnTo(2);
+  await within("she gets the next one once it is shown", async () => await gets(2) === "200,200");
+
+  await within("the main room's stream is recorded", async () => await status(`${link}streams/ms-li/index.m3u8`) === 200);
+  for (const file of ["index.m3u8", "download.mp4"]) assert.equal(await status(`${link}streams/ms-li~g1/${file}`), 404);
+  assert.deepEqual((await (await fetch(`${link}manifest.json`)).json()).streams.map(({ stream }) => stream), ["ms-li"]);
+  const messages = await (await fetch(`${link}messages/0.jsonl`)).text();
+  assert.ok(messages.includes("board/page") && !messages.includes("among us"), messages);
 });

@@ -131,13 +131,15 @@ export class Board implements Surface {
   redraw(): void { this.frame ||= requestAnimationFrame(() => this.draw()); }
 
   draw(): void {
-    const { page: shown, sheet, lastPage, viewport, lesson: { isTeacher, mayDraw, now } } = this;
+    const { page: shown, sheet, lastPage, viewport, lesson: { isTeacher, isStaff, mayDraw, now, replay } } = this;
     if (sheet !== this.drawn.sheet && this.pen.isDown) this.pen.finish();
     if (mayDraw && !this.drawn.mayDraw && !isTeacher) this.lesson.announce(t("penNews"));
     this.drawn = { sheet, mayDraw };
     cancelAnimationFrame(this.frame);
     this.frame = 0;
-    const around = LOADED.map((by) => shown.page + by).filter((page) => page === shown.page || (page >= 1 && page <= lastPage));
+    // Edges give a student no slide before it is shown, and neither does a recording in progress.
+    const loaded = (replay ? replay.isComplete : isStaff) ? LOADED : shown.hidden === true ? [] : [0];
+    const around = loaded.map((by) => shown.page + by).filter((page) => page === shown.page || (page >= 1 && page <= lastPage));
     const slides = around.flatMap((page) => schema.slideOf({ ...shown, page }) ?? []);
     this.slides.want(slides);
     const [slide] = slides;
@@ -158,7 +160,7 @@ export class Board implements Surface {
     const moving = [...this.pens.values()].filter((pen) => pen.sheet === sheet);
     byId("moving").hidden = moving.length === 0;
     if (moving.length > 0) this.layers.moving.paint(viewport.view, viewport.scale, null, moving);
-    this.thumbnails.draw(shown, !isTeacher ? 0 : Math.min(lastPage, (Number(shown.pages) || shown.page) + 1), !isLoading);
+    this.thumbnails.draw(shown, !isTeacher ? 0 : Math.min(lastPage, (Number(shown.pages) || shown.page) + 1), isStaff && !isLoading);
   }
 
   private strokesOf(sheet: string): schema.Stroke[] {

@@ -36,6 +36,9 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
     await is(student, "the counts follow the vote", "$('#poll .option').lastChild.textContent === '1'");
     await is(teacher, "the answer is counted", "document.querySelectorAll('#poll .option')[1]?.lastChild.textContent === '1'");
 
+    await click(teacher, "#poll [data-key$=close]");
+    await is(student, "the poll has ended with its result", "$('#poll .option').disabled && $('#poll').textContent.includes('2 votes')");
+
     // A stroke drawn with the pointer appears on the other page.
     await click(teacher, "#tab-board");
     await is(teacher, "the board is shown", "$('#board').clientWidth > 400");
@@ -163,6 +166,14 @@ test("with the documented tokens a student speaks, is muted and removed in a hid
   await is(teacher, "the main room gets nothing of it", "$('#messages .group')?.hidden && !$('.tile[data-stream^=anna]')");
   await click(teacher, "#groups a");
   await is(teacher, "the teacher visits the group", "$('.tile[data-stream^=anna] video.front')?.currentTime > 0 && seen('#messages .group')?.includes('among us')");
+  const ben = await open("anna", "ben");
+  await click(ben, "#where");
+  await is(teacher, "a latecomer takes a seat in the smaller group", "$('#groups li:last-child').textContent.includes('ben')");
+  await say(ben, "alone here");
+  await is(ben, "he has only his group's chat", "$('#messages').textContent.includes('alone here') && !$('#messages .unsent') && !$('#messages').textContent.includes('among us')");
+  await run(teacher, "$('#question').value = '2 + 2?'; $('#options').value = '4\\n5'; $('#ask').requestSubmit()");
+  for (const student of [anna, ben]) await click(student, "#poll .option");
+  await is(anna, "she gets the totals", "$('#poll .option').lastChild.textContent === '2'");
   await anna.turn("minimized");
   await click(teacher, "#divide");
   await captures("");

@@ -34,3 +34,28 @@ test("a camera goes on over another network, and at another edge when its own is
   const views = () => JSON.parse(backbone.longspan("node", "ls", "-o", "json")).flatMap(({ status }) => status?.views ?? []);
   await within("the controller knows of a view", () => views().some((it) => it.views > 0));
 });
+
+test("the edge drops the video of a camera that is off, although the browser keeps sending", async (t) => {
+  const backbone = await Backbone.start(["hk"]);
+  t.after(() => backbone.stop());
+  const page = await openMediaPage(t, [backbone.edge("hk").http]);
+  await page.eval(`(async () => {
+    const { replaceTrack, setParameters } = RTCRtpSender.prototype;
+    RTCRtpSender.prototype.replaceTrack = async function (track) { if (track) await replaceTrack.call(this, track); };
+    RTCRtpSender.prototype.setParameters = async function (it) { if (it.encodings[0].active) await setParameters.call(this, it); };
+    window.media = await navigator.mediaDevices.getUserMedia({ audio: true, video: { width: 320, height: 180 } });
+    window.brightness = () => {
+      const canvas = new OffscreenCanvas(8, 8).getContext("2d");
+      canvas.drawImage(document.querySelector("video.front"), 0, 0, 8, 8);
+      return Math.max(...canvas.getImageData(0, 0, 8, 8).data.filter((_, at) => at % 4 < 3));
+    };
+    publish({ media, session: new longspan.SharedSession({ room: "room" }) });
+    watch({ transports: ["mp4"] });
+  })()`);
+  await plays(page);
+  await within("the camera is seen", () => page.eval("brightness() > 50"));
+  await page.eval("publisher.replace(new MediaStream(media.getAudioTracks()))");
+  await within("viewers get black", () => page.eval("brightness() < 10"));
+  await page.eval("publisher.replace(media)");
+  await within("the camera is seen again", () => page.eval("brightness() > 50"));
+});
