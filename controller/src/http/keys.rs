@@ -121,7 +121,7 @@ pub async fn set_key(
 
 /// Revoke a signing key
 ///
-/// Its tokens are refused from now on. Sessions that are open continue, except HLS.
+/// Its tokens are refused from now on, and their sessions end.
 #[utoipa::path(post, path = "/keys/{id}/revoke", params(CredentialPath),
     request_body = Option<RevokeRequest>, responses((status = OK, body = Applied)))]
 pub async fn revoke_key(

@@ -2,10 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use longspan_proto::{
-    time::Time,
-    wire::envelope::{Envelope, SessionId},
-};
+use longspan_proto::{ids::SessionId, time::Time, wire::envelope::Envelope};
 
 use crate::limits::Limits;
 

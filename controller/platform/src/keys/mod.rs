@@ -388,7 +388,7 @@ impl SigningKeys {
         })
     }
 
-    /// Revokes a key; with `tenant`, only one of that tenant. Sessions that began with it continue.
+    /// Revokes a key; with `tenant`, only one of that tenant.
     pub async fn revoke(
         &self,
         id: &str,

@@ -99,7 +99,7 @@ fn an_assistant_does_not_change_a_teachers_place_on_the_stage() {
     let may_set = |role, key: &str| {
         let message = json!({"t": "pub", "n": 1, "class": "state", "topic": "stage", "key": key, "body": null});
         let Ok(wire::Incoming::Publish(message)) =
-            wire::decode(wire::Encoding::Json, message.to_string().as_bytes())
+            wire::decode(Encoding::Json, message.to_string().as_bytes())
         else {
             panic!("{message}");
         };
