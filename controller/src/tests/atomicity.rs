@@ -180,6 +180,7 @@ fn is_requested(key: &str) -> bool {
         "platform/keys/files/",
         "platform/retention-clock",
         "platform/settings",
+        "platform/tombstones/",
         "platform/vault",
         "recordings/directories/",
         "usage/",
