@@ -399,6 +399,7 @@ pub struct Public {
     /// TCP address for the same with TLS.
     pub tls_listen: Option<SocketAddr>,
     /// Users may connect to `listen` although there is `tls_listen`.
+    #[serde(default)]
     pub allow_plain: bool,
     /// URL for users. Default: the bound address.
     pub public_url: Option<String>,
