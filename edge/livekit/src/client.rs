@@ -81,6 +81,7 @@ impl Application {
             began: self.ticket.began,
             is_agent: own.kind() == Kind::Agent,
             livekit: own.encode_to_vec().into(),
+            ..Meet::default()
         };
         Action::Meet(self.room.clone(), meet)
     }

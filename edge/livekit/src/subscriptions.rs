@@ -13,7 +13,6 @@ use longspan_webrtc::{Sections, View};
 use crate::{
     publications::{is_encrypted, kind_of},
     view::Participants,
-    wire::Record,
 };
 
 /// Muted tracks come last. Otherwise audio comes first, then screens, then what the client has already.
@@ -339,6 +338,7 @@ mod tests {
 
     use super::*;
     use crate::view::{merge, tests::session};
+    use crate::wire::Record;
 
     fn update(all: &mut Subscriptions, records: &[Arc<Record>]) -> Permissions {
         let permission = ParticipantPermission {
