@@ -399,7 +399,7 @@ fn a_journal_is_kept_for_a_redelivery() {
     for ms in [until_ms, until_ms - 5] {
         group.change(Change::KeepUntilMs(ms));
     }
-    let mut encoded = bytes::BytesMut::new();
+    let mut encoded = BytesMut::new();
     group.journal().encode(&room(), &mut encoded);
     let decoded = Journal::decode(&mut longspan_proto::wire::Reader::new(encoded.freeze()));
     assert_eq!(decoded.unwrap().kept_until_ms, until_ms);

@@ -51,10 +51,10 @@ async fn the_residency_of_a_past_class_stays_while_its_room_has_recordings_or_sl
         let (compares, writes) = (Vec::new(), writes.to_vec());
         store.commit(Txn { compares, writes }).await.unwrap();
     }
-    let controller = Running::on(Some(store), |_| ()).await;
+    let controller = Running::on(Some(store.clone()), |_| ()).await;
     let path = |room| format!("/api/v1/rooms/{room}/policy");
-    let is_deleted = |policy: &Value| policy["state"] == "default";
-    let has_expired = async || is_deleted(&controller.get(&path("unused")).await);
+    let unused = format!("{ROOT}tenants/default/rooms/unused/policy");
+    let has_expired = async || store.get(&unused).await.unwrap().is_none();
     eventually_within(Duration::from_secs(180), "the first sweep", has_expired).await;
     for room in &rooms[..2] {
         let policy = controller.get(&path(room)).await;
