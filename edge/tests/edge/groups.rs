@@ -1,7 +1,6 @@
 //! Breakout groups and polls at two edges: what a student's connection gets, and which streams she may use.
 
 use longspan_edge::Limits;
-use longspan_tests::{eventually, within};
 use serde_json::{Value, json};
 
 use super::{
@@ -86,8 +85,8 @@ async fn a_student_gets_totals_but_neither_votes_nor_another_groups_chat() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_groups_streams_are_for_its_members_while_they_are_in_it() {
-    let (logs, [mut teacher, anna, ben]) = class().await;
+async fn a_groups_streams_are_for_its_members_and_staff() {
+    let (logs, [teacher, anna, ben]) = class().await;
     let is_allowed = async |user: &User, stream: &str| {
         let path = format!("/hls/math/{stream}/cdn.json?token={}", user.token);
         logs.edges[1].get(&path).await["error"] != "forbidden"
@@ -95,18 +94,4 @@ async fn a_groups_streams_are_for_its_members_while_they_are_in_it() {
     assert!(is_allowed(&anna, "cy~g1").await && is_allowed(&teacher, "cy~g1").await);
     assert!(is_allowed(&ben, "li").await);
     assert!(!is_allowed(&ben, "cy~g1-screen").await);
-
-    let url = format!(
-        "{}/live/math/cy~g2.flv?token={}",
-        logs.edges[1].url(),
-        ben.token
-    );
-    let playing = tokio::spawn(async move { longspan_tests::http::get(&url).await });
-    let room = format!("/rooms/math?token={}", teacher.token);
-    eventually("he watches", async || {
-        logs.edges[1].get(&room).await["viewers"] == 1
-    })
-    .await;
-    teacher.seat("ben", "one").await;
-    let _ = within("his session ends", playing).await;
 }

@@ -96,7 +96,7 @@ test("a whole lesson is held, replayed and exported", async (t) => {
   assert.ok(isNear(await run(anna, colorAt(40, 48)), [192, 73, 47]), "the stroke is on her slide");
   await drag(teacher, "pointer", [80, 50]);
   await within("she sees the pointer", async () => isNear(await run(anna, colorAt(80, 50, "#moving")), [240, 48, 42]));
-  await is(teacher, "her next slides are fetched ahead", `performance.getEntriesByType("resource").some(({ name }) => /deck-\\w+\\/4\\?/.test(name))`);
+  await is(anna, "she requests no slide before it is shown", `!performance.getEntriesByType("resource").some(({ name }) => /deck-\\w+\\/4\\?/.test(name))`);
 
   await caption(teacher, "zh", "五分之二");
   await caption(teacher, "en", `Two fifths ${MARKUP}`);
