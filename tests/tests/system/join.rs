@@ -190,6 +190,8 @@ impl Machine {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_keeps_no_secret_of_init_in_plain_text() {
     let controller = Controller::start().await;
+    let relay = Machine::new("relay").join(&controller, &[], &[]);
+    let _relay = relay.start();
     let edge = Machine::new("edge").join(&controller, &[], &[]);
     let keys = controller.data.path().join("controller/jwt-keys.toml");
     let (copy, keyring) = ("jwt-keys.toml", "data/keyring");
