@@ -337,7 +337,9 @@ async fn bans_revocations_and_erasures_outlast_an_older_store_and_a_restart_of_e
     })
     .await;
 
-    let all = ["controller-1", &hk.relay, &sg.relay, &hk.edge, &sg.edge];
+    // A revoked node never becomes ready, so it stays down.
+    run(&backbone, &format!("lab node kill {}", sg.edge));
+    let all = ["controller-1", &hk.relay, &sg.relay, &hk.edge];
     restart(&all, &backup, &store).await;
     let kept = [
         "the revocation of sg-edge-1",
