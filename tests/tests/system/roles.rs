@@ -210,6 +210,15 @@ async fn check_tenants(world: &World, operation: &Operation, is_for_apps: bool) 
     let own = Some(world.tokens["app"].as_str());
     let reply = call.send(&world.controller, own).await;
     assert!(is_found(&reply), "{id} as its owner: {reply:?}");
+    // There are more operations on a webhook than a tenant may have webhooks.
+    if collection == "/api/v1/webhooks" {
+        let removal = Call {
+            method: "POST".into(),
+            path: format!("{collection}/{object}/remove"),
+            body: json!({}),
+        };
+        removal.send(&world.controller, own).await;
+    }
 }
 
 async fn check_room_admins(world: &World, operation: &Operation, is_allowed: bool) {
