@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 
 use crate::tests::Running;
 
+const SWEEP_DEADLINE: Duration = Duration::from_secs(180);
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_residency_of_a_past_class_stays_while_its_room_has_recordings_or_slides() {
     let (mut entries, now_ms) = (Vec::new(), unix_ms());
@@ -55,7 +57,7 @@ async fn the_residency_of_a_past_class_stays_while_its_room_has_recordings_or_sl
     let path = |room| format!("/api/v1/rooms/{room}/policy");
     let unused = format!("{ROOT}tenants/default/rooms/unused/policy");
     let has_expired = async || store.get(&unused).await.unwrap().is_none();
-    eventually_within(Duration::from_secs(180), "the first sweep", has_expired).await;
+    eventually_within(SWEEP_DEADLINE, "the first sweep", has_expired).await;
     for room in &rooms[..2] {
         let policy = controller.get(&path(room)).await;
         assert_eq!(

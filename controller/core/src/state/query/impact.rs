@@ -36,6 +36,11 @@ pub fn check_impact(impact: Option<&Impact>, force: bool) -> Result<(), RequestE
     }
 }
 
+/// Fails if a request for a policy would be refused now, or stops running classes without force.
+pub fn check_policy_request(state: &State, request: &PolicyRequest) -> Result<(), RequestError> {
+    check_impact(policy_impact(state, request)?.as_ref(), request.force)
+}
+
 /// The impact of a room's policy. Fails as the request itself would.
 pub fn policy_impact(
     state: &State,

@@ -6,7 +6,6 @@ use longspan_api::{self as api, RequestedPolicy, RoomPolicy};
 use longspan_proto::ids::{NodeId, RoomName, Tenant};
 use longspan_store::Compare;
 
-use super::impact::{check_impact, policy_impact};
 use crate::state::{
     DefaultPolicyRequest, PolicyRequest, RequestError, State,
     key::GroupId,
@@ -43,11 +42,6 @@ pub fn cdn_view(state: &State, scope: &Scope, cdn: &Cdn) -> api::Cdn {
 /// Whether a room's mode is `broadcast`, by its own policy or its tenant's.
 pub fn is_broadcast(state: &State, name: &RoomName) -> bool {
     state.policies.is_broadcast(name)
-}
-
-/// Fails if a request for a policy would be refused now, or stops running classes without force.
-pub fn check_policy_request(state: &State, request: &PolicyRequest) -> Result<(), RequestError> {
-    check_impact(policy_impact(state, request)?.as_ref(), request.force)
 }
 
 /// The policy that a request results in, and the condition under which its class must be stored first, if it must.
