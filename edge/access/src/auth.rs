@@ -32,7 +32,6 @@ use longspan_proto::{
 };
 use parking_lot::RwLock;
 use serde::Deserialize;
-use tokio::sync::watch;
 
 use self::keys::{ALGORITHMS, Key, StoredKeys};
 use crate::{grants::Grants, sources::Sources};
@@ -339,8 +338,6 @@ impl Denied {
 pub struct Auth {
     keys: RwLock<Keys>,
     stored: RwLock<StoredKeys>,
-    /// Both together, for the sessions that wait for a revocation.
-    pub(crate) signers: watch::Sender<Signers>,
 }
 
 /// The part of the configuration that can be reloaded.
@@ -419,31 +416,21 @@ impl VideoGrants {
 impl Auth {
     /// Fails if the configuration is not safe or allows nobody.
     pub fn new(config: &Config) -> Result<Auth, ConfigError> {
-        let auth = Auth {
+        Ok(Auth {
             keys: RwLock::new(Keys::new(config)?),
             stored: RwLock::default(),
-            signers: watch::Sender::default(),
-        };
-        auth.announce_signers();
-        Ok(auth)
+        })
     }
 
     /// Replaces the keys that the controllers have sent.
     pub(crate) fn set_keyring(&self, keyring: &Keyring) {
-        self.set_keyring_for_new_sessions(keyring);
-        self.announce_signers();
-    }
-
-    /// The same, but no open session ends.
-    pub(crate) fn set_keyring_for_new_sessions(&self, keyring: &Keyring) {
         *self.stored.write() = StoredKeys::new(keyring);
     }
 
-    fn announce_signers(&self) {
-        self.signers.send_modify(|signers| {
-            let (keys, stored) = (self.keys.read(), self.stored.read());
-            *signers = Signers::new(&stored, &keys.configured);
-        });
+    /// The keys that are valid now.
+    pub(crate) fn signers(&self) -> Signers {
+        let (keys, stored) = (self.keys.read(), self.stored.read());
+        Signers::new(&stored, &keys.configured)
     }
 
     /// Whether some token, or none, would be accepted without a controller.
@@ -463,11 +450,10 @@ impl Auth {
         self.stored.read().has_key_sets
     }
 
-    /// Replaces the configuration, unless the new one is refused. The sessions of a key that it lacks end.
+    /// Replaces the configuration, unless the new one is refused.
     pub fn change(&self, config: &Config) -> Result<(), ConfigError> {
         let keys = Keys::new(config)?;
         *self.keys.write() = keys;
-        self.announce_signers();
         Ok(())
     }
 

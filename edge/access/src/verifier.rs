@@ -10,13 +10,15 @@ use longspan_proto::{
 };
 use longspan_relay::node::Handle;
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, watch},
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
 
 use crate::{
-    auth::{Access, Auth, Config, ConfigError, Denied, Signer, Verb, Worker, remote::Verdicts},
+    auth::{
+        Access, Auth, Config, ConfigError, Denied, Signer, Signers, Verb, Worker, remote::Verdicts,
+    },
     controller::{self, Keys},
     saved_keys::{Saved, SavedKeys},
     stream_key,
@@ -45,6 +47,8 @@ pub struct Verifier {
     /// When the controller last fetched the key sets for this edge.
     keys_refreshed: Mutex<Option<Instant>>,
     verdicts: Verdicts,
+    /// The keys whose sessions continue. Saved ones stay among them when they are too old for new sessions.
+    signers: watch::Sender<Signers>,
     disk: Option<SavedKeys>,
     /// The keys from the disk until a controller sends some, and whether `auth` has them. Locked after `keyring`.
     restored: parking_lot::Mutex<Option<(Saved, bool)>>,
@@ -68,6 +72,7 @@ impl Verifier {
         let shared_key = saved.as_ref().map(|it| it.shared_key.clone());
         Verifier {
             disk,
+            signers: watch::Sender::new(auth.signers()),
             restored: saved.map(|saved| (saved, false)).into(),
             shared_key: shared_key.unwrap_or_default().into(),
             auth,
@@ -80,11 +85,17 @@ impl Verifier {
         }
     }
 
-    /// See [`Auth::change`].
+    /// See [`Auth::change`]. The sessions of a key that it lacks end.
     pub fn change(&self, config: &Config) -> Result<(), ConfigError> {
         self.auth.change(config)?;
         self.node.set_own_keys(self.auth.own_keys());
+        self.announce_signers();
         Ok(())
+    }
+
+    fn announce_signers(&self) {
+        self.signers
+            .send_modify(|signers| *signers = self.auth.signers());
     }
 
     /// The key that all edges share, which is saved with the others; empty: none.
@@ -157,7 +168,7 @@ impl Verifier {
 
     /// Completes when a key no longer signs for a tenant.
     pub async fn revoked(&self, signer: &Signer, tenant: &Tenant) -> Denied {
-        let mut signers = self.auth.signers.subscribe();
+        let mut signers = self.signers.subscribe();
         loop {
             let is_valid = match signer {
                 Signer::Key(key) => signers.borrow().has(*key, tenant),
@@ -174,7 +185,7 @@ impl Verifier {
             if !is_valid {
                 return Denied::Invalid("its key was revoked".to_owned());
             }
-            // `auth` has the sender.
+            // This verifier has the sender.
             let _ = signers.changed().await;
         }
     }
@@ -187,6 +198,7 @@ impl Verifier {
         {
             self.verdicts.clear();
             self.auth.set_keyring(keyring);
+            self.announce_signers();
             *self.restored.lock() = None;
         } else if let Some((saved, is_used)) = &mut *self.restored.lock() {
             let known = self.node.knowledge();
@@ -194,8 +206,11 @@ impl Verifier {
             let age = Duration::from_millis(unix_ms().saturating_sub(saved.confirmed_ms));
             let is_valid = known.check().is_ok() && age < known.max_age;
             match (std::mem::replace(is_used, is_valid), is_valid) {
-                (false, true) => self.auth.set_keyring(&saved.keyring),
-                (true, false) => self.auth.set_keyring_for_new_sessions(&saved.revocations()),
+                (false, true) => {
+                    self.auth.set_keyring(&saved.keyring);
+                    self.announce_signers();
+                }
+                (true, false) => self.auth.set_keyring(&saved.revocations()),
                 _ => {}
             }
         }
@@ -217,6 +232,10 @@ impl Verifier {
         let sent = || Some(self.keys.borrow().as_ref()?.auth_webhook.clone());
         if let Some(webhook) = sent() {
             return Ok(webhook);
+        }
+        // A node with a fixed directory has no controllers, so nothing could set one.
+        if self.node.controllers().is_empty() {
+            return Ok(None);
         }
         // A file without the time of a confirmation has missed a change.
         let saved = (self.restored.lock().as_ref())

@@ -3,6 +3,7 @@
 //! The URL is the edge's own `auth.webhook`, or else the backbone's, which comes with the keys.
 
 mod answers;
+mod turns;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -18,7 +19,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use self::answers::Answers;
+use self::{answers::Answers, turns::Turns};
 use crate::{Verifier, auth::Denied};
 
 /// Requests at once; further ones wait, and their time counts.
@@ -84,6 +85,7 @@ struct Hook {
     config: Config,
     client: Client,
     slots: Semaphore,
+    turns: Turns,
     answers: Answers,
 }
 
@@ -165,6 +167,7 @@ impl Hook {
             config,
             client,
             slots: Semaphore::new(REQUESTS),
+            turns: Turns::default(),
             answers: Answers::default(),
         })
     }
@@ -173,6 +176,8 @@ impl Hook {
         if let Some(known) = self.answers.get(&auth_request, Instant::now()) {
             return known;
         }
+        // A user's own requests must not cause a timeout, which `allow_unanswered` would count as consent.
+        let _turn = self.turns.take(&auth_request).await;
         let answer = timeout(self.config.timeout, self.request(&auth_request));
         let why = match answer.await {
             Ok(Ok(answer)) => {

@@ -507,8 +507,8 @@ impl Member {
     /// The same, because the room's members at this edge exceed their common rate limit.
     pub fn room_rate_limited(&mut self, n: u64, limit: u32) -> Vec<Action> {
         let why = format!(
-            "the room's rate limit of {limit} messages per second at this edge is exceeded; retry \
-             later with the same n"
+            "the room's rate limit of {limit} messages per second at this edge, or this user's share of it, \
+             is exceeded; retry later with the same n"
         );
         self.not_queued(n, "room_rate_limited", why, limit.into())
     }

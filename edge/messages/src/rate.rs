@@ -4,8 +4,6 @@ use std::{collections::HashMap, time::Duration};
 
 use longspan_proto::{ids::SessionId, time::Time, wire::envelope::Envelope};
 
-use crate::limits::Limits;
-
 /// All connections of a member in a room together get the rate and the burst of this many.
 // limit: connections of a user whose messages get their full rate | room | `room_rate_limited`
 const CONNECTIONS: u32 = 4;
@@ -55,12 +53,12 @@ pub struct RoomRate {
 }
 
 impl RoomRate {
-    /// Nothing is used yet.
-    pub fn new(limits: &Limits) -> RoomRate {
+    /// From the room's rate, and the rate and burst of one connection.
+    pub fn new(all: Rate, per_second: u32, burst: u32) -> RoomRate {
         let share = |of_one: u32| of_one.saturating_mul(CONNECTIONS);
         RoomRate {
-            all: Rate::new(limits.room_rate, limits.room_burst),
-            unused_share: Rate::new(share(limits.member.rate), share(limits.member.burst)),
+            all,
+            unused_share: Rate::new(share(per_second), share(burst.saturating_add(NEW_SESSION))),
             shares: HashMap::new(),
         }
     }
@@ -112,8 +110,8 @@ mod tests {
             body: Default::default(),
         };
         // For ten seconds, Anna sends five times the room's rate.
-        for (sessions, expected) in [(4, 2_700..2_800), (u32::MAX, 135..145)] {
-            let (mut rate, mut allowed) = (RoomRate::new(&Limits::default()), 0);
+        for (sessions, expected) in [(4, 2_800..2_810), (u32::MAX, 144..146)] {
+            let (mut rate, mut allowed) = (RoomRate::new(Rate::new(1_000, 2_000), 50, 200), 0);
             for n in 0..50_000 {
                 let now = Time::ZERO + Duration::from_micros(200) * n;
                 allowed += u32::from(rate.allows(now, &message("anna", n % sessions)));

@@ -24,7 +24,7 @@ mod room;
 mod rooms;
 pub mod roster;
 pub mod sessions;
-pub mod standing;
+mod standing;
 pub mod steering;
 pub mod survey;
 

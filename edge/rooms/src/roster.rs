@@ -3,6 +3,8 @@
 //! Everything that names or counts users is a view of it: events and attendance ([`Change`]), the operator API and
 //! quotas (all participants), presence and LiveKit's list ([members](Roster::members)).
 
+mod standing;
+
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     ops::Bound,
@@ -18,7 +20,7 @@ use longspan_proto::{
     user_token::Role,
 };
 
-use crate::standing::{Standing, Target};
+pub use self::standing::{Standing, Target};
 
 /// A participant or member stays for this long after its last session, in ms, so that a reconnect is no leave and join.
 const RECONNECT_MS: u64 = 3_000;

@@ -17,7 +17,7 @@ use tokio::{task::JoinSet, time::timeout};
 use crate::{
     room::Room,
     rooms::Rooms,
-    standing::{Standing, Target},
+    roster::{Standing, Target},
 };
 
 /// How long an edge has to answer.

@@ -19,6 +19,7 @@ mod livekit;
 mod messages;
 mod p2p;
 mod page;
+mod plain;
 mod playback;
 mod range;
 mod redirect;
@@ -33,7 +34,4 @@ mod webrtc;
 mod write_timeout;
 
 pub use self::router::openapi;
-pub(crate) use self::{
-    connection::serve,
-    router::{health_only, router},
-};
+pub(crate) use self::{connection::serve, plain::health_only, router::router};

@@ -22,7 +22,7 @@ use longspan_proto::{
     ids::{Generation, Stream},
 };
 use longspan_recording::RecordError;
-use longspan_rooms::{Room, moderation::Moderation, standing::Target, survey::Question};
+use longspan_rooms::{Room, moderation::Moderation, roster::Target, survey::Question};
 use serde::de::DeserializeOwned;
 
 use super::error::ApiError;

@@ -22,7 +22,7 @@ use super::{
     bundle, cdn, check, cors, decks, error::ApiError, go, health, hls, live, livekit, messages,
     p2p, page, playback, redirect, replay, room, room_admin, webrtc,
 };
-use crate::{listener::TLS_REQUIRED, shared::Shared};
+use crate::shared::Shared;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -149,21 +149,6 @@ pub(crate) fn router(shared: Arc<Shared>) -> Router {
         .method_not_allowed_fallback(unknown_method)
         .layer(from_fn(cors::allow_any_origin))
         .layer(map_response(challenge))
-        .layer(map_response_with_state(shared, health::close_when_leaving))
-}
-
-/// For connections that need TLS. A redirect would keep links working that send their tokens unencrypted, so there is none.
-pub(crate) fn health_only(shared: Arc<Shared>) -> Router {
-    let message = format!(
-        "this edge serves users only over TLS; use {}, or set its http.allow_plain",
-        shared.http_url
-    );
-    Router::new()
-        .route("/health", get(health::check))
-        .route("/go/ping", get(health::ping))
-        .fallback(async move || ApiError::new(StatusCode::FORBIDDEN, TLS_REQUIRED, message))
-        .with_state(shared.clone())
-        .layer(from_fn(cors::allow_any_origin))
         .layer(map_response_with_state(shared, health::close_when_leaving))
 }
 

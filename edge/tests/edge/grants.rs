@@ -4,7 +4,7 @@ use longspan_edge::Limits;
 use serde_json::{Value, json};
 
 use super::{
-    client::{claims, sign},
+    client::{claims, sign, token},
     logs::{CBOR, JSON, Logs, Member},
 };
 
@@ -31,7 +31,12 @@ async fn a_member_publishes_what_its_token_allows_and_is_refused_the_rest() {
     ]});
     let student = sign(&student);
     let (mut teacher, _) = logs
-        .join_at(0, 9, Some(&sign(&claims("ms-lee"))), JSON)
+        .join_at(
+            0,
+            9,
+            Some(&token("ms-lee", json!({"roomAdmin": true}))),
+            JSON,
+        )
         .await;
     for (session, protocol) in [(1, JSON), (2, CBOR)] {
         let (mut anna, welcome) = logs.join_at(0, session, Some(&student), protocol).await;
@@ -68,7 +73,7 @@ async fn a_member_publishes_what_its_token_allows_and_is_refused_the_rest() {
             (&json!("hand/anna"), &json!("anna"))
         );
     }
-    // Without the claim everything is allowed but presence.
+    // With `roomAdmin` and without the claim, everything is allowed but presence.
     let lower = json!({ "t": "pub", "n": 1, "class": "state", "topic": "hand", "key": "hand/anna", "body": null });
     teacher.send(lower).await;
     assert_eq!(teacher.answer().await["t"], "ack");

@@ -78,7 +78,8 @@ async fn a_session_ends_only_when_its_own_key_is_gone() {
     assert_eq!((&mut ended).now_or_never(), None);
 
     let mut auth = auth_config(false);
-    auth.jwt_keys.insert("school".to_owned(), SECRET.to_uppercase());
+    auth.jwt_keys
+        .insert("school".to_owned(), SECRET.to_uppercase());
     edge.edge.change_auth(&auth, None).unwrap();
     assert_eq!(within("it ends", ended).await.slug(), "token_invalid");
 }

@@ -17,7 +17,6 @@ pub enum Signer {
 }
 
 /// The fingerprints of the keys that are valid now, each with the only tenant that it signs for.
-#[derive(Default)]
 pub(crate) struct Signers(HashSet<(u64, Option<Tenant>)>);
 
 impl fmt::Debug for Signer {
@@ -28,8 +27,11 @@ impl fmt::Debug for Signer {
 
 impl Signers {
     pub(super) fn new(stored: &StoredKeys, configured: &[Key]) -> Signers {
-        let tenant = |key: &Key| (key.tenant.clone()).or_else(|| stored.tenant_of_file_key(&key.id));
-        let keys = stored.usable(configured).map(|key| (key.fingerprint, tenant(key)));
+        let tenant =
+            |key: &Key| (key.tenant.clone()).or_else(|| stored.tenant_of_file_key(&key.id));
+        let keys = stored
+            .usable(configured)
+            .map(|key| (key.fingerprint, tenant(key)));
         Signers(keys.collect())
     }
 

@@ -14,9 +14,7 @@ use longspan_proto::{
     control::{HttpRequest, Permissions, RoomServiceRequest},
     ids::{NodeId, RoomName},
 };
-use longspan_rooms::{
-    Room, controller, moderation::Moderation, standing::Target, survey::Question,
-};
+use longspan_rooms::{Room, controller, moderation::Moderation, roster::Target, survey::Question};
 use longspan_webrtc::MAX_DATA;
 use serde_json::{Value as Json, json};
 

@@ -22,7 +22,7 @@ use crate::{
     member_writer::MemberWriter,
     outbox::{self, CompletedRequest, MemberKey, Outbox},
     presence::Reporter,
-    rate::RoomRate,
+    rate::{Rate, RoomRate},
     view::View,
     wire::Event,
 };
@@ -79,7 +79,11 @@ impl State {
             view: View::new(limits.view),
             outbox: Outbox::new(limits.outbox),
             presence: Reporter::new(SessionId(rand::random())),
-            rate: RoomRate::new(limits),
+            rate: RoomRate::new(
+                Rate::new(limits.room_rate, limits.room_burst),
+                limits.member.rate,
+                limits.member.burst,
+            ),
             members: BTreeMap::new(),
             writers: None,
             sessions: HashMap::new(),
