@@ -132,7 +132,7 @@ pub fn check(
             stream_of(&access.identity)
         ))),
         (false, true) => Err(Denied::Muted),
-        (false, false) => Err(Denied::Forbidden("video.canPublish is false".into())),
+        (false, false) => Err(Denied::Forbidden("video.canPublish is false, as it is by default for a student, and no moderator has allowed this user to publish".into())),
     }
 }
 

@@ -77,7 +77,7 @@ pub enum Forbidden {
     #[error("this member is not assigned to the breakout group {0:?}")]
     OtherGroup(String),
     /// The vote is not for an open poll.
-    #[error("the poll has ended, so its votes cannot change")]
+    #[error("this poll has ended or was never opened, so its votes cannot change")]
     PollEnded,
     /// Only edges write it.
     #[error("{what} {requested:?} is reserved for presence")]
@@ -218,6 +218,23 @@ impl Grants {
         let Some(grants) = grants else {
             return Ok(());
         };
+        let checked = Grants::check_listed(grants, class, topic, key);
+        checked.map_err(|why| match (self, key) {
+            (Grants::OwnTopics(_), Some(key)) => Forbidden::Key {
+                requested: key.to_owned(),
+                topic: topic.to_owned(),
+                allowed: "it is a key of the classroom, which needs a role, roomAdmin or the claim messages".to_owned(),
+            },
+            _ => why,
+        })
+    }
+
+    fn check_listed(
+        grants: &[Grant],
+        class: Class,
+        topic: &str,
+        key: Option<&str>,
+    ) -> Result<(), Forbidden> {
         let of_topic: Vec<&Grant> = grants.iter().filter(|g| g.topic.matches(topic)).collect();
         if of_topic.is_empty() {
             return Err(Forbidden::Topic {

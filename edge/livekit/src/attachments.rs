@@ -23,6 +23,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The same for one that the client may not or cannot watch.
 const LONG_PAUSE: Duration = Duration::from_secs(10);
 
+/// The only identities that may watch a published stream; none: everybody may.
+type Audience = Option<watch::Sender<Vec<String>>>;
+
 /// What a client has to be told.
 #[derive(Debug)]
 pub(crate) enum Report {
@@ -36,8 +39,7 @@ pub(crate) enum Report {
 pub(crate) struct Attachments {
     context: Arc<Context>,
     watched: BTreeMap<String, Task<View>>,
-    /// Each with its audience, if it is private.
-    published: BTreeMap<String, (Task<Publishing>, Option<watch::Sender<Vec<String>>>)>,
+    published: BTreeMap<String, (Task<Publishing>, Audience)>,
     pub reports: mpsc::Receiver<Report>,
 }
 

@@ -73,7 +73,9 @@ pub struct Messages {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JoinRefused {
     /// The limit on members is reached.
-    #[error("this edge has reached its limit of {limit} members (limits.members); try another")]
+    #[error(
+        "this edge has reached its limit of {limit} members (limits.members), or the user or the tenant has its share of it; try another"
+    )]
     TooManyMembers {
         /// The limit.
         limit: usize,

@@ -122,12 +122,12 @@ impl Permissions {
             return Err(Forbidden::OtherGroup(group));
         }
         let key = message.key.as_deref().filter(|key| key.starts_with(VOTES));
-        if let Some((key, poll)) = key.zip(view.poll()) {
+        if let Some(key) = key {
             let vote = Vote::read(&body());
             // Clients of release 0.9 repeat their vote with each status. Staff may delete votes.
             let is_exempt =
                 vote.as_ref() == view.vote(key) || (self.is_staff && message.body.is_empty());
-            if !is_exempt && !poll.accepts(vote.as_ref()) {
+            if !is_exempt && !view.poll().is_some_and(|poll| poll.accepts(vote.as_ref())) {
                 return Err(Forbidden::PollEnded);
             }
         }

@@ -15,16 +15,20 @@ use crate::{
 };
 
 impl Rooms {
-    /// Checks whether a moderator of this rank may act on `target`. `restricts`: the action takes something from it.
+    /// Checks whether a moderator with this identity and rank may act on `target`. `restricts`: the action takes something from it.
     pub async fn check_rank(
         &self,
         room: &Room,
-        moderator: Role,
+        (actor, moderator): (&str, Role),
         target: Target,
         restricts: bool,
     ) -> Result<(), Denied> {
         if moderator == Role::Teacher {
             return Ok(());
+        }
+        if matches!(&target, Target::Identity(identity) if identity == actor) {
+            let why = "only a teacher can change its own restrictions";
+            return Err(Denied::Forbidden(why.to_owned()));
         }
         let mut standing = room.roster.lock().standing(&target);
         // The owner of a stream's name need not be its publisher.

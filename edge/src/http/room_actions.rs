@@ -53,7 +53,7 @@ fn unavailable(why: String) -> ApiError {
 }
 
 impl Request<'_> {
-    /// Whom it moderates other than its actor, and whether it takes something from them.
+    /// Whom it moderates, and whether it takes something from them.
     pub fn target(&self) -> Option<(Target, bool)> {
         let (kind, name, verb) = self.parts();
         let forbids =
@@ -65,7 +65,7 @@ impl Request<'_> {
         };
         let target = match kind {
             _ if self.method == Method::GET || name.is_empty() => return None,
-            "participants" if name != self.actor => Target::Identity(name.to_owned()),
+            "participants" => Target::Identity(name.to_owned()),
             "streams" => Target::Stream(name.to_owned()),
             _ => return None,
         };

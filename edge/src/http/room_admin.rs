@@ -51,9 +51,13 @@ pub(super) async fn forward(
     let operation = path.get(1).map_or("", String::as_str);
     if permit.access.role == Some(Role::Assistant)
         && method == Method::POST
-        && matches!(operation.split('/').next(), Some("end" | "recordings"))
+        && matches!(
+            operation.split('/').next(),
+            Some("end" | "recordings" | "state" | "messages")
+        )
     {
-        let why = "an assistant cannot end the class, or start or stop a recording";
+        let why =
+            "an assistant cannot end the class, start or stop a recording, or write as the backend";
         return Err(ApiError::new(
             StatusCode::FORBIDDEN,
             "forbidden",
@@ -85,7 +89,10 @@ pub(super) async fn forward(
         body: &request.body,
     };
     if let Some(((target, restricts), rank)) = local.target().zip(permit.access.rank()) {
-        (shared.rooms.check_rank(&room, rank, target, restricts)).await?;
+        (shared
+            .rooms
+            .check_rank(&room, (local.actor, rank), target, restricts))
+        .await?;
     }
     if controller::acts_at_once(node)
         && let Some(response) = local.serve().await?

@@ -67,7 +67,7 @@ async fn errors_name_the_limit() {
     assert_eq!(
         full.json(),
         json!({"error": "too_many_viewers", "limit": 0,
-               "message": "this edge has reached its limit of 0 viewers (limits.viewers)"})
+               "message": "this edge has reached its limit of 0 viewers (limits.viewers), or the user or the tenant has its share of it"})
     );
     assert_eq!(get(&backbone, "/rooms/math").await.status, 200);
     let rooms = get(&backbone, "/rooms/physics").await;

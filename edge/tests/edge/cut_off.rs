@@ -362,6 +362,17 @@ async fn nobody_moderates_or_impersonates_the_teacher_at_another_edge() {
         ),
         ("participants/ms-li/unban", json!({}), 403),
         ("streams/ms-li-screen/stop", json!({}), 403),
+        (
+            "participants/mr-wu/permissions",
+            json!({"audio": true}),
+            403,
+        ),
+        (
+            "state",
+            json!({"topic": "stage", "key": "stage/ms-li"}),
+            403,
+        ),
+        ("messages", json!({"topic": "notice"}), 403),
         ("participants/anna/remove", json!({}), 200),
         ("participants/stranger/remove", json!({}), 200),
     ] {

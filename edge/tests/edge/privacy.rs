@@ -1,5 +1,6 @@
 //! What LiveKit's grants and subscription permissions mean for the other protocols.
 
+use http_body_util::BodyExt;
 use longspan_access::auth::Verb;
 use longspan_edge::Limits;
 use longspan_proto::ids::{RoomName, Tenant};
@@ -53,7 +54,7 @@ async fn only_its_audience_watches_a_private_stream() {
         let request = Request::new("GET", &edge.http("/live/math/anna.flv")).bearer(Some(token));
         let response = request.open().await.unwrap();
         assert_eq!(response.status(), 200);
-        http_body_util::BodyExt::collect(response.into_body())
+        response.into_body()
     };
     let public = camera(&edge, None).await;
     get_once_there(&edge, &hls("index.m3u8", &ben)).await;
@@ -62,7 +63,7 @@ async fn only_its_audience_watches_a_private_stream() {
     drop(public);
     let (audience, followed) = watch::channel(vec!["proctor".to_owned()]);
     let _private = camera(&edge, Some(followed)).await;
-    drop(within("Ben's playback ends", watching).await);
+    drop(within("Ben's playback ends", watching.collect()).await);
     get_until(&edge, &hls("index.m3u8", &ben), |it| it.status == 403).await;
     let segment = eventually("a private segment", async || {
         let playlist = get(&edge, &hls("index.m3u8", &proctor)).await;
@@ -94,7 +95,7 @@ async fn only_its_audience_watches_a_private_stream() {
 
     let watching = watch(&proctor).await;
     audience.send_replace(vec!["ben".to_owned()]);
-    drop(within("the proctor's playback ends", watching).await);
+    drop(within("the proctor's playback ends", watching.collect()).await);
     get_once_there(&edge, &hls("index.m3u8", &ben)).await;
 }
 

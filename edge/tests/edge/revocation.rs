@@ -54,9 +54,14 @@ async fn viewers_and_publishers_leave_when_their_key_is_revoked() {
             .open();
         let response = response.await.unwrap();
         assert_eq!(response.status(), 200);
-        response.into_body().collect()
+        response.into_body()
     };
-    let bodies = join_all(join_all(paths.map(open)).await);
+    let bodies = join_all(
+        join_all(paths.map(open))
+            .await
+            .into_iter()
+            .map(BodyExt::collect),
+    );
     let mut publisher = Client::publish(&edge, "live", &format!("math/anna?token={thief}")).await;
     assert_eq!(publisher.status().await.0, "NetStream.Publish.Start");
 

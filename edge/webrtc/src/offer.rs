@@ -61,7 +61,7 @@ pub enum OfferError {
     TooLarge,
     /// Too many others are about to connect.
     #[error(
-        "this edge has reached its limit of {0} connecting WebRTC clients (limits.webrtc_connecting); try again"
+        "this edge has reached its limit of {0} connecting WebRTC clients (limits.webrtc_connecting), or the user or the tenant has its share of it; try again"
     )]
     Busy(usize),
     /// None of its codecs.

@@ -84,7 +84,7 @@ export class Moderation {
   }
 
   private async permit(member: string, permissions: Permissions): Promise<boolean> {
-    if (!this.reaches(member)) return false;
+    if (!this.reaches(member) || (member === this.lesson.me && schema.roleOf(this.lesson.state, member) === "assistant")) return false;
     const lane = [...member].reduce((sum, it) => sum + it.charCodeAt(0), 0) % LANES;
     const send = () => this.request(t("failed.permit", this.lesson.nameOf(member)), (admin) => admin.permit(member, permissions));
     const sent = Promise.resolve(this.lanes.get(lane)).then(send);

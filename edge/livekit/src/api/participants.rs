@@ -71,7 +71,10 @@ impl Service {
         let rank = rank_in(call.token.unwrap_or_default()).map_err(denied)?;
         if let Some((room, _)) = &visit.room {
             let target = Target::Identity(identity.to_owned());
-            let checked = self.streams.rooms.check_rank(room, rank, target, true);
+            let checked = self
+                .streams
+                .rooms
+                .check_rank(room, (&visit.actor, rank), target, true);
             checked.await.map_err(denied)?;
         }
         Ok(visit)

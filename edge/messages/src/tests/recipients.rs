@@ -108,6 +108,10 @@ fn a_student_gets_only_her_groups_chat_also_in_the_history_and_after_a_resume() 
     assert!(!text(&test.rejoin(&anna, Value::Null)).contains("in two"));
     test.open_groups(&[("anna", "two")]);
     assert!(!text(&test.rejoin(&anna, Value::Null)).contains("in two"));
+    // A newcomer, perhaps of the next class, chooses a group that was left open.
+    test.say("cy", "one");
+    test.set("anna", "breakout/to/anna", json!({"room": "one"}));
+    assert!(!text(&test.rejoin(&anna, Value::Null)).contains("in one"));
     let role = Some(Role::Assistant);
     assert!(text(&test.rejoin(&Access { role, ..anna }, Value::Null)).contains("in two"));
 }
@@ -189,6 +193,7 @@ fn of_a_vote_with_a_status_others_get_only_the_status() {
 #[test]
 fn the_result_is_final_when_the_poll_ends() {
     let mut test = student();
+    assert_eq!(test.write("vote/anna", vote("p", 0), None), "poll_ended");
     test.ask("p", true);
     assert_eq!(test.write("vote/anna", vote("p", 0), None), "sent");
     assert_eq!(

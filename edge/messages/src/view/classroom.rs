@@ -29,15 +29,16 @@ pub struct Group<'a> {
     pub name: &'a str,
     /// What its streams name: its position, from 1.
     pub number: usize,
-    /// The `seq` at which it was opened. Earlier groups may have had the same name.
+    /// The `seq` from which the member has been in it. What was said before may be from another group or class.
     pub since: u64,
 }
 
 impl View {
     /// The group that a member is assigned to, while it is open.
     pub fn group_of(&self, member: &str) -> Option<Group<'_>> {
-        let since = self.keys.get(GROUPS)?.message().seq;
-        let seat = self.body(&format!("{SEATS}{member}"));
+        let seat = self.keys.get(&format!("{SEATS}{member}"))?;
+        let since = self.keys.get(GROUPS)?.message().seq.max(seat.message().seq);
+        let seat = seat.body();
         let mut groups = self.derived.groups.iter().zip(1..);
         let (name, number) = groups.find(|(name, _)| seat["room"] == name.as_str())?;
         Some(Group {

@@ -26,7 +26,9 @@ pub enum DeckError {
     #[error("this edge cannot store slides; send them to {0}")]
     Elsewhere(String),
     /// The edge receives too many uploads.
-    #[error("this edge has reached its limit of {0} uploads at once; retry later")]
+    #[error(
+        "this edge has reached its limit of {0} uploads at once, or the user or the tenant has its share of it; retry later"
+    )]
     Busy(usize),
     /// No controller, store or other edge responds.
     #[error("{0}")]

@@ -28,7 +28,9 @@ pub enum Refused {
     #[error("the stream name {0:?} is reserved: names must not start with @")]
     Reserved(String),
     /// The limit on published streams is reached.
-    #[error("this edge has reached its limit of {limit} publishers (limits.publishers)")]
+    #[error(
+        "this edge has reached its limit of {limit} publishers (limits.publishers), or the user or the tenant has its share of it"
+    )]
     TooMany {
         /// The limit.
         limit: usize,

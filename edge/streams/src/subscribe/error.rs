@@ -42,13 +42,17 @@ pub enum WatchError {
         seconds: u64,
     },
     /// The limit on viewers is reached.
-    #[error("this edge has reached its limit of {limit} viewers (limits.viewers)")]
+    #[error(
+        "this edge has reached its limit of {limit} viewers (limits.viewers), or the user or the tenant has its share of it"
+    )]
     TooManyViewers {
         /// The limit.
         limit: usize,
     },
     /// The limit on watched streams is reached.
-    #[error("this edge has reached its limit of {limit} watched streams (limits.streams)")]
+    #[error(
+        "this edge has reached its limit of {limit} watched streams (limits.streams), or the user or the tenant has its share of it"
+    )]
     TooManyStreams {
         /// The limit.
         limit: usize,

@@ -96,7 +96,7 @@ async fn a_removed_tenant_is_erased_also_at_an_edge_that_was_down() {
     let room = json!({"room": "math", "metadata": "earlier school"});
     old.api.post("/rooms", room).await;
     let mut anna =
-        Socket::once_admitted(&hk.http, "math", &old.student("math", "earlier-anna")).await;
+        Socket::once_admitted(&hk.http, "math", &old.teacher("math", "earlier-anna")).await;
     say(&mut anna, None, "earlier chat").await;
     say(&mut anna, Some("board/page"), "earlier board").await;
     let _ben = Socket::once_admitted(&sg.http, "math", &old.student("math", "earlier-ben")).await;
@@ -156,7 +156,7 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     let (admin, edge) = (Api::admin(&backbone), backbone.region("hk").http);
     let school = School::create(&admin, "north").await;
     let api = &school.api;
-    let mut ben = Socket::once_admitted(&edge, "math", &school.student("math", "benjamin")).await;
+    let mut ben = Socket::once_admitted(&edge, "math", &school.teacher("math", "benjamin")).await;
     say(&mut ben, None, "ben's chat").await;
     say(&mut ben, Some("stage/anna"), "invited").await;
     say(&mut ben, Some("room/chat/anna"), "muted").await;

@@ -61,9 +61,10 @@ const CONNECTIONS: &[Driver] = drivers! {
 };
 
 /// The limits of the store that a tenant cannot use up, with the routes that refuse it.
-const OPERATORS: [(&str, &str); 5] = [
+const OPERATORS: [(&str, &str); 6] = [
     ("API tokens", "/api-tokens"),
     ("join tokens", "/join-tokens"),
+    ("scopes of keys in files", "/keys/app/bind"),
     ("stores", "/recording-stores"),
     ("tariffs", "/tariffs/internet"),
     ("tenants", "/tenants"),
