@@ -129,6 +129,8 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
                     status.check_recordings(newest);
                 }
             }
+            // The token's role says nothing about the backbone's health.
+            Err(why) if why.kind == Kind::Refused => return result,
             Err(why) => status.report(Severity::Critical, "control plane", why.to_string()),
         }
         status.problems.sort_by_key(|problem| problem.severity);

@@ -118,7 +118,13 @@ impl UserTls {
             true => https,
             false => free(every, HTTPS[1], is_free)?,
         };
-        let rtmps = free(every, RTMPS, is_free)?;
+        // The plain listener is not bound yet, and has this port if its own is taken.
+        let plain = table
+            .get("rtmp")
+            .and_then(|rtmp| rtmp.get("listen")?.as_str());
+        let rtmps = free(every, RTMPS, |at| {
+            is_free(at) && plain != Some(&at.to_string())
+        })?;
         let rtmps_url = public_host.map(|host| format!("rtmps://{host}:{}", rtmps.port()));
         for (name, listen) in [("http", https), ("rtmp", rtmps)] {
             let Some(Value::Table(listener)) = table.get_mut(name) else {
@@ -167,6 +173,19 @@ mod tests {
         table.insert("rtmp".to_owned(), listener("rtmp://sg.example.org:1935"));
         tls.add_to(&mut table, public_host).unwrap();
         table
+    }
+
+    #[test]
+    fn rtmps_does_not_take_the_port_of_rtmp() {
+        let plain = free(config::wildcard(), RTMPS, is_free)
+            .unwrap()
+            .to_string();
+        let mut table = Table::new();
+        let listener = section([("listen", plain.clone().into())]);
+        table.insert("rtmp".to_owned(), listener.into());
+        let (name, section) = ("public_tls", Table::new());
+        UserTls { name, section }.add_to(&mut table, None).unwrap();
+        assert_ne!(table["rtmp"]["tls_listen"].as_str(), Some(&*plain));
     }
 
     #[test]

@@ -219,7 +219,9 @@ fn status(error: &Error) -> Status {
         Error::Invalid(_) => Status::invalid_argument(text),
         Error::NameTaken(..) => Status::already_exists(text),
         Error::Revoked(..) | Error::Expired(_) => Status::permission_denied(text),
-        Error::OneController | Error::NoKey | Error::File(_) => Status::failed_precondition(text),
+        Error::StoreLoss | Error::OneController | Error::NoKey | Error::File(_) => {
+            Status::failed_precondition(text)
+        }
         Error::Store(_) | Error::Platform(_) => Status::unavailable(text),
     }
 }

@@ -49,6 +49,8 @@ pub(crate) enum Initiator {
     Recovery(Option<RequestId>),
     /// Nodes are recorded as down.
     DownNodes,
+    /// Members that the store has lost are stored again.
+    LostMembers,
     /// An operator; none: a policy that was reset is deleted.
     Policy(RoomName, Option<RequestId>),
     /// A policy class that nothing uses is deleted.

@@ -209,12 +209,13 @@ impl fmt::Display for Link {
 const ALL_NETS: &str = "*";
 
 impl Key {
-    /// Whether the resource restricts somebody or records an erasure, and so stays in force when the store loses it.
+    /// Whether the resource restricts somebody, or records an erasure or a join, and so stays in force when the store loses it.
     pub(crate) fn is_safeguard(&self) -> bool {
         use PlatformKey::{Restriction, Tenant, Tombstone};
         matches!(
             self,
             Key::Revoked(_)
+                | Key::Member(_)
                 | Key::Policy(_)
                 | Key::Class(_)
                 | Key::Platform(Tenant(_) | Restriction(_) | Tombstone(_))

@@ -349,6 +349,7 @@ impl State {
         self.remove_expired();
         self.nodes_mut().record_down();
         self.store_mut().record_loss();
+        self.store_mut().restore_members();
         self.nodes_mut().expire_unheard();
         // They are among all rooms, which are placed next.
         self.rooms.take_unplaced();

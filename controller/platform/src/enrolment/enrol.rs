@@ -22,6 +22,7 @@ use super::{
 };
 use longspan_core::state::{
     key::Key,
+    query,
     resource::{self as stored, Revocation},
 };
 use longspan_store::{self as store, Compare, Entry, ROOT, Store, Txn, Write, decode, encode};
@@ -79,6 +80,8 @@ impl Members {
             let unusable = |error| Error::Invalid(format!("invalid certificate request: {error}"));
             let key_bytes = key_hash(&request.certificate_request).map_err(unusable)?;
             let key = hex(&key_bytes);
+            let loss = self.cx.backbone.inspect(query::view_store_loss).await?;
+            let has_loss = loss.is_some();
             for _ in 0..TRIES {
                 drop(self.tokens.read().await?);
                 let Stored::<Token> {
@@ -88,6 +91,9 @@ impl Members {
                 } = store.fetch(&token_id).await?.ok_or(Refused::Unknown)?;
                 let mut tx = Transaction::default();
                 token.check(&request.token, now_ms)?;
+                if token.kind.role() == Role::Edge && has_loss {
+                    return Err(Error::StoreLoss);
+                }
                 let entries = read_entries(store, "members/").await?;
                 let members: BTreeMap<NodeId, Member> = decode_all(&entries);
                 let announced = read_all(store, "controllers/").await?;

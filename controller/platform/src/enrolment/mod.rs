@@ -100,6 +100,11 @@ pub enum Error {
     /// An expired certificate is not renewed.
     #[error("{0}")]
     Expired(String),
+    /// A new edge would have only the store's keys, including those whose revocation is lost.
+    #[error(
+        "no edge can join while the store has lost changes; see longspan store show, then run longspan store accept"
+    )]
+    StoreLoss,
     /// The embedded store serves one controller.
     #[error(
         "the embedded store supports only one controller; additional controllers require etcd (store.kind = \

@@ -19,6 +19,7 @@ pub fn urls(
     let mine = directory.get(me);
     let mut edges: Vec<&NodeInfo> = all(directory)
         .filter(|edge| edge.id != *me && !edge.draining && !url(edge).is_empty())
+        .filter(|edge| mine.is_none_or(|mine| keeps_tls(url(mine), url(edge))))
         .collect();
     edges.sort_by(|a, b| {
         let distance = |node: &NodeInfo| mine.map_or(0.0, |mine| mine.distance_km(node));
@@ -43,6 +44,12 @@ pub fn selectable<'a>(directory: &'a Directory, leaving: Option<&NodeId>) -> Vec
     reachable()
         .filter(|edge| Some(rank(edge)) == best)
         .collect()
+}
+
+/// An edge with TLS sends nobody to a URL without, because the user would present her token there unencrypted.
+pub(crate) fn keeps_tls(from: &str, to: &str) -> bool {
+    let has_tls = |url: &str| url.starts_with("https://") || url.starts_with("rtmps://");
+    has_tls(to) || !has_tls(from)
 }
 
 fn all(directory: &Directory) -> impl Iterator<Item = &NodeInfo> {

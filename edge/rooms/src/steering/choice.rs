@@ -15,6 +15,8 @@ use longspan_proto::{
 };
 use longspan_relay::node::{Directory, NodeInfo};
 
+use crate::drain::alternatives::keeps_tls;
+
 /// From here on an edge gets new users only if all others are busy, too. The rest is for users whom other edges send
 /// before the next report.
 const BUSY_PERCENT: u64 = 90;
@@ -137,7 +139,7 @@ impl Edges {
                 http_url: local.http_url.clone(),
                 ..edge.clone()
             };
-            (is_usable && user.may_use(&edge))
+            (is_usable && user.may_use(&edge) && keeps_tls(&asked.http_url, &edge.http_url))
                 .then(|| (availability, user.draw(&edge) / free, edge))
         });
         let mut ranked: Vec<_> = ranked.collect();
@@ -170,6 +172,7 @@ impl Edges {
             _ => ((anchor.lat, anchor.lon), &anchor.country, BORDER_KM),
         };
         let allowed = nodes().filter(|edge| !edge.draining && user.may_use(edge));
+        let allowed = allowed.filter(|edge| keeps_tls(&asked.http_url, &edge.http_url));
         let ranked = allowed.filter_map(|edge| {
             let (availability, free) = self.0.get(edge.id.as_str())?.availability(now, edge);
             let preference = regions.iter().position(|it| *it == edge.region);

@@ -33,7 +33,7 @@ struct Kept {
     revoked: Vec<Revoked>,
     rooms: BTreeMap<RoomName, Arc<RoomState>>,
     /// The store's keys since. Only a change of these is an operator's decision.
-    stored_keys: Option<Vec<UserKey>>,
+    stored_keys: Option<Keyring>,
 }
 
 impl Safeguards {
@@ -70,17 +70,21 @@ impl Safeguards {
         }
     }
 
-    /// A key that the store has lost stays valid, and one whose revocation it has lost stays invalid. A lost authorization
-    /// webhook is still called.
+    /// A key that the store has lost stays valid, and one whose revocation it has lost stays invalid. The authorization
+    /// webhook stays until an operator changes it.
     pub fn complete_keys(&mut self, sent: &mut Keyring) {
         if let Some(kept) = &mut self.kept {
-            let before = kept.stored_keys.replace(sent.keys.clone());
+            let before = kept.stored_keys.replace(sent.clone());
             if let Some(mut used) = self.keyring.take() {
                 if let Some(before) = before {
                     used.keys
-                        .retain(|key| before.contains(key) == sent.keys.contains(key));
+                        .retain(|key| before.keys.contains(key) == sent.keys.contains(key));
                     used.keys
-                        .extend(sent.keys.drain(..).filter(|key| !before.contains(key)));
+                        .extend(sent.keys.drain(..).filter(|key| !before.keys.contains(key)));
+                    used.superseded.retain(|id| !before.superseded.contains(id));
+                    if before.auth_webhook != sent.auth_webhook {
+                        used.auth_webhook = None;
+                    }
                 }
                 used.superseded.append(&mut sent.superseded);
                 used.superseded.sort_unstable();
@@ -90,7 +94,7 @@ impl Safeguards {
                 used.all_tenants.sort_unstable();
                 used.all_tenants.dedup();
                 used.backbone_version = used.backbone_version.max(sent.backbone_version);
-                used.auth_webhook = sent.auth_webhook.take().or(used.auth_webhook);
+                used.auth_webhook = used.auth_webhook.or(sent.auth_webhook.take());
                 *sent = used;
             }
         }
@@ -167,20 +171,7 @@ impl Safeguards {
         let mut items =
             Vec::from_iter(nodes.map(|kept| format!("the revocation of {}", kept.node)));
         if let (Some(stored), Some(used)) = (&kept.stored_keys, &self.keyring) {
-            let ids = |keys: &[UserKey]| {
-                BTreeSet::from_iter(
-                    keys.iter()
-                        .filter(|key| !key.tenant.is_empty())
-                        .map(|key| format!("key {} of {}", key.id, key.tenant)),
-                )
-            };
-            let (stored, used) = (ids(stored), ids(&used.keys));
-            items.extend(
-                stored
-                    .difference(&used)
-                    .map(|key| format!("the revocation of {key}")),
-            );
-            items.extend(used.difference(&stored).cloned());
+            items.extend(lost_keys(stored, used));
         }
         let rooms = rooms
             .iter()
@@ -192,6 +183,27 @@ impl Safeguards {
         }
         (!items.is_empty()).then(|| format!("keeps what the store has lost: {}", items.join(", ")))
     }
+}
+
+/// Names how the keys in use differ from the store's.
+fn lost_keys(stored: &Keyring, used: &Keyring) -> Vec<String> {
+    let names = |keys: &[UserKey]| {
+        let bound = keys.iter().filter(|key| !key.tenant.is_empty());
+        BTreeSet::from_iter(bound.map(|key| format!("key {} of {}", key.id, key.tenant)))
+    };
+    let (stored_names, used_names) = (names(&stored.keys), names(&used.keys));
+    let stored_ids = stored.superseded.iter();
+    let known = BTreeSet::from_iter(stored_ids.chain(used.keys.iter().map(|key| &key.id)));
+    let from_files = used.superseded.iter().filter(|id| !known.contains(id));
+    let revoked = from_files
+        .map(|id| format!("key {id}"))
+        .chain(stored_names.difference(&used_names).cloned());
+    let mut items = Vec::from_iter(revoked.map(|key| format!("the revocation of {key}")));
+    if stored.auth_webhook != used.auth_webhook {
+        items.push("the authorization webhook".to_owned());
+    }
+    items.extend(used_names.difference(&stored_names).cloned());
+    items
 }
 
 /// A teacher can still give a permission back.

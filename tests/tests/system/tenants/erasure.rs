@@ -19,6 +19,7 @@ async fn say(socket: &mut Socket, key: Option<&str>, text: &str) {
         json!({"t": "pub", "n": socket.sent, "class": "log", "topic": "chat", "body": text});
     if let Some(key) = key {
         (message["class"], message["key"]) = ("state".into(), key.into());
+        message["topic"] = key.split('/').next().into();
     }
     socket.send(message).await;
     assert_eq!(socket.next(&["ack", "err"]).await.unwrap()["t"], "ack");

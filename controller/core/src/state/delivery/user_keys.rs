@@ -113,6 +113,7 @@ fn is_member(store: &Store, node: &Node) -> bool {
     struct Member {
         key: String,
     }
-    let member = store.decoded::<Member>(&Key::Member(node.info.id.clone()));
+    let stored = store.in_force(&Key::Member(node.info.id.clone()));
+    let member = stored.and_then(|stored| longspan_store::decode::<Member>(&stored.value));
     member.is_some_and(|member| node.caller.key.is_some_and(|key| hex(&key) == member.key))
 }

@@ -327,12 +327,14 @@ impl State {
             }
             // There may be more. After a failure the next sweep tries again.
             Initiator::DownNodes if result.is_ok() => self.nodes_mut().record_down(),
+            Initiator::LostMembers if result.is_ok() => self.store_mut().restore_members(),
             Initiator::Recovery(Some(id)) => {
                 self.cx
                     .output(answer_change(id, result, "it", "was recovered"));
             }
             Initiator::Recovery(None)
             | Initiator::DownNodes
+            | Initiator::LostMembers
             | Initiator::UnusedClass
             | Initiator::Expiry => {}
             Initiator::Policy(room, request) => self.policy_committed(&room, request, result),

@@ -129,6 +129,12 @@ pub(crate) fn drain_impact(state: &State, target: &Target) -> Option<Impact> {
         Target::Region(region) => node.info.region == *region,
         other => matches!(other, Target::Node(id) if node.info.id == *id),
     };
+    // A relay that is drained already is about to stop, so it cannot take over from another one.
+    let drains_relay = state.nodes.relays().any(drains);
+    let is_gone = |node: &Node| {
+        drains(node)
+            || (drains_relay && node.is_relay() && state.overrides.is_draining(&node.info.id))
+    };
     let stopped = state.rooms.iter().filter(|(name, room)| {
         let can_take = |edge: &Node| {
             !drains(edge)
@@ -137,11 +143,11 @@ pub(crate) fn drain_impact(state: &State, target: &Target) -> Option<Impact> {
                     edge,
                     state.policies.path_policy_of(name).as_ref(),
                     true,
-                    &drains,
+                    &is_gone,
                 )
         };
         is_stopped_without(state, name, room, &|node| {
-            drains(node)
+            is_gone(node)
                 && (node.is_relay() || !state.overrides.takers(&state.nodes, node).any(can_take))
         })
     });

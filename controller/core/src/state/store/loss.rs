@@ -31,6 +31,8 @@ const KEY: Key = Key::Platform(PlatformKey::StoreLoss);
 const DELAY_PER_NODE: Duration = Duration::from_millis(10);
 /// The kept restrictions that a view names.
 const MAX_NAMED: usize = 1_000;
+/// Members that are stored again in one commit. etcd allows 128 operations.
+const MEMBERS_AT_ONCE: usize = 50;
 
 /// `platform/store-loss`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -108,6 +110,11 @@ impl StoreLoss {
 
     fn unaccepted(&self) -> Option<&Record> {
         self.record.as_ref().filter(|record| !record.is_accepted)
+    }
+
+    fn members(&self) -> impl Iterator<Item = (&Key, &StoredValue)> {
+        let kept = self.kept.iter();
+        kept.filter(|(key, _)| matches!(key, Key::Member(_)))
     }
 }
 
@@ -388,11 +395,28 @@ impl StoreMut<'_> {
         }
     }
 
+    /// Stores the lost members again. Without that, their machines would get neither keys nor new certificates, and no
+    /// command of an operator could repeat their join. It waits for the grace period, in which relays return their parts.
+    pub fn restore_members(&mut self) {
+        if !self.store.is_up() || self.grace.is_running() || self.store.awaits_era() {
+            return;
+        }
+        let lost = self.store.loss.members().take(MEMBERS_AT_ONCE);
+        let lost =
+            Vec::from_iter(lost.map(|(key, kept)| (key.clone(), Some(kept.value.to_string()))));
+        if !lost.is_empty() {
+            self.store
+                .commit_unaudited(self.cx, Initiator::LostMembers, lost);
+        }
+    }
+
     /// An operator accepts the store as it is.
     pub fn accept_store(&mut self, id: RequestId, request: &RecoveryRequest) {
+        self.restore_members();
+        let lacks_members = self.store.loss.members().next().is_some();
         let answer = match (self.store.check_up(), self.store.loss.unaccepted()) {
             (Err(why), _) => Err(why),
-            _ if self.grace.is_running() || self.store.awaits_era() => {
+            _ if self.grace.is_running() || self.store.awaits_era() || lacks_members => {
                 let why = "the leader is still comparing the store with what nodes hold; \
                            retry in a few seconds";
                 Err(RequestError::Unavailable(why.into()))

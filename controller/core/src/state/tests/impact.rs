@@ -100,3 +100,26 @@ fn a_drain_or_a_revocation_stops_what_nothing_can_take_over() {
     assert_eq!(stops(&world, "hk-relay-1"), (true, true));
     assert_eq!(stops(&world, "sg-relay-1"), (false, false));
 }
+
+#[test]
+fn a_drained_relay_cannot_take_over_from_another_one() {
+    let (mut world, _) = class();
+    let mut drain = |relay| {
+        let (id, target) = (world.next_id(), Target::Node(node(relay)));
+        let request = OverrideRequest {
+            target,
+            action: OverrideAction::Set(OverrideKind::Drain { deadline_ms: 0 }),
+            reason: String::new(),
+            owner: String::new(),
+            ttl: None,
+            force: true,
+            both: false,
+        };
+        let impact = query::drain_impact(world.state(), &request.target);
+        world.input(0, Input::Override(id, request));
+        world.settle();
+        impact.is_some()
+    };
+    let stops = ["hk-relay-1", "sg-relay-1", "jp-relay-1"].map(&mut drain);
+    assert_eq!(stops, [false, false, true]);
+}

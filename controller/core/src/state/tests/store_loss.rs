@@ -88,6 +88,28 @@ fn the_leader_applies_what_is_lost_until_that_is_accepted() {
 }
 
 #[test]
+fn lost_members_are_stored_again_before_the_loss_is_accepted() {
+    let mut world = World::new();
+    let conn = world.join_with(0, edge(None));
+    for number in 0..120 {
+        let member = key::Key::Member(node(&format!("hk-edge-{number}")));
+        let writes = vec![Write::put(member.to_string(), r#"{"v": 1, "key": "07"}"#)];
+        let compares = Vec::new();
+        world.engine.commit(&Txn { compares, writes }).unwrap();
+    }
+    world.advance_with_heartbeats(&[conn], 2);
+    world.engine = Engine::new(world.now().time, 0, 0, [], [], []);
+    world.lead(0, true);
+    world.input(0, Input::EraRaised(1));
+    world.advance_with_heartbeats(&[conn], 2);
+    assert!(recover(&mut world, 0, Recovered::Store).is_err());
+    assert_eq!(recover(&mut world, 0, Recovered::Store), Ok(true));
+    let keys = world.keys();
+    let members = keys.iter().filter(|key| key.starts_with("members/"));
+    assert_eq!(members.count(), 120);
+}
+
+#[test]
 fn a_new_leader_notices_one_lost_audit_record_and_its_successor_knows() {
     let mut world = World::new();
     world.last_audit = 7;

@@ -245,3 +245,15 @@ fn a_tenants_edge_gets_only_its_tenants_users_from_its_networks() {
     world.node("school").draining = true;
     assert!(!is_local(&world, &public, "north", "203.0.113.9"));
 }
+
+#[test]
+fn an_edge_with_tls_sends_nobody_to_one_without() {
+    let edges = [("plain", "http"), ("secure", "https")].map(|(name, scheme)| NodeInfo {
+        http_url: format!("{scheme}://{name}.example.org"),
+        ..edge(name, "sg", 103.0)
+    });
+    let world = World::new(&edges);
+    let offered = |asked| world.rank(asked, Place::Unknown, &[], 0);
+    assert_eq!(offered(&edges[0]).len(), 2);
+    assert_eq!(offered(&edges[1]), [&edges[1]]);
+}

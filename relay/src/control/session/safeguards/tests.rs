@@ -1,3 +1,5 @@
+use longspan_proto::control::AuthWebhook;
+
 use super::*;
 
 fn name() -> RoomName {
@@ -76,21 +78,48 @@ fn only_changes_after_the_loss_add_or_revoke_keys() {
 }
 
 #[test]
-fn a_lost_authorization_webhook_is_called_until_the_loss_is_accepted() {
+fn the_authorization_webhook_stays_until_it_is_changed_or_the_loss_is_accepted() {
     let safeguards = &mut Safeguards::default();
-    let is_called = |safeguards: &mut Safeguards, is_stored: bool| {
+    let called = |safeguards: &mut Safeguards, stored: Option<&str>| {
         let mut keyring = Keyring {
-            auth_webhook: is_stored.then(Default::default),
+            auth_webhook: stored.map(|url| AuthWebhook {
+                url: url.into(),
+                ..AuthWebhook::default()
+            }),
             ..Keyring::default()
         };
         safeguards.complete_keys(&mut keyring);
-        keyring.auth_webhook.is_some()
+        keyring.auth_webhook.unwrap_or_default().url
     };
-    assert!(is_called(safeguards, true));
+    assert_eq!(called(safeguards, Some("current")), "current");
     tell(safeguards, 1, true);
-    assert!(is_called(safeguards, false));
-    tell(safeguards, 1, false);
-    assert!(!is_called(safeguards, false));
+    assert_eq!(called(safeguards, None), "current");
+    tell(safeguards, 2, true);
+    assert_eq!(called(safeguards, Some("old")), "current");
+    let warning = safeguards.warning(&[], &BTreeMap::new()).unwrap();
+    assert!(warning.ends_with("the authorization webhook"), "{warning}");
+    assert_eq!(called(safeguards, Some("new")), "new");
+    tell(safeguards, 2, false);
+    assert_eq!(called(safeguards, None), "");
+}
+
+#[test]
+fn the_lost_revocation_of_a_key_from_a_file_is_named_until_it_is_repeated() {
+    let safeguards = &mut Safeguards::default();
+    let mut is_named = |era, is_revoked: bool| {
+        tell(safeguards, era, era > 0);
+        let mut keyring = Keyring {
+            superseded: Vec::from_iter(is_revoked.then(|| "first".to_owned())),
+            ..Keyring::default()
+        };
+        safeguards.complete_keys(&mut keyring);
+        assert_eq!(keyring.superseded, ["first"]);
+        let warning = safeguards.warning(&[], &BTreeMap::new());
+        warning.is_some_and(|text| text.contains("the revocation of key first"))
+    };
+    assert!(!is_named(0, true));
+    assert!(is_named(1, false));
+    assert!(!is_named(1, true));
 }
 
 #[test]
