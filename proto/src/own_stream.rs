@@ -60,7 +60,7 @@ pub fn is_own(stream: &str, identity: &str) -> bool {
         .any(|name| stream_with(identity, &stream[name.len()..]) == stream)
 }
 
-/// Whether an identity gets this name whoever has it. A name has at most one owner: `anna-screen` is that of `anna`, also
+/// Whether an identity gets this name even if another publisher has it. A name has at most one owner: `anna-screen` is that of `anna`, also
 /// if somebody has this identity. It includes the names `~t2` and `~t3` of a LiveKit client's further tracks.
 pub fn is_owner(stream: &str, identity: &str) -> bool {
     let is_further = |suffix| stream.ends_with(suffix) && stream_with(identity, suffix) == stream;

@@ -26,8 +26,12 @@ impl Stored {
             all_tenants: self.all_tenants(),
             ..Keyring::default()
         };
+        let mut created_ms = BTreeMap::new();
         for stored_key in &self.keys {
-            keyring.keys.extend(self.user_keys(stored_key)?);
+            for key in self.user_keys(stored_key)? {
+                created_ms.insert(key.id.clone(), stored_key.created_ms);
+                keyring.keys.push(key);
+            }
             keyring.superseded.push(stored_key.id.clone());
             keyring.has_key_sets |= matches!(stored_key.material, Material::KeySet { .. });
         }
@@ -41,6 +45,7 @@ impl Stored {
         });
         Ok(Keys {
             keyring,
+            created_ms,
             unbound: unbound.collect(),
             file: self.file()?,
             chosen: self.scopes.iter().map(|scope| scope.id.clone()).collect(),

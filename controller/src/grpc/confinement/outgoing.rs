@@ -150,7 +150,9 @@ pub fn node(node: Node) -> Node {
 /// The tenant's public keys.
 pub fn keyring(tenant: &str, mut all: Keyring) -> Keyring {
     (all.keys).retain(|it| it.tenant == tenant && matches!(it.material, Some(Material::Jwk(_))));
-    only!(Keyring { keys, has_key_sets } of all)
+    let keys = &all.keys;
+    (all.created_after_loss).retain(|id| keys.iter().any(|key| key.id == *id));
+    only!(Keyring { keys, has_key_sets, created_after_loss } of all)
 }
 
 /// The counts of the tenant's rooms.

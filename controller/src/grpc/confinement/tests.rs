@@ -64,6 +64,7 @@ fn it_is_sent_no_secret_and_nothing_of_another_tenant() {
                 key("south", Material::Jwk(String::new()))
             ],
             superseded: ["south-key".to_owned()],
+            created_after_loss: ["south-key".to_owned()],
             auth_webhook: with!(AuthWebhook { url: "secret" })
         })),
         Message::Snapshot(control::Snapshot {

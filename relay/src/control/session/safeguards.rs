@@ -76,6 +76,8 @@ impl Safeguards {
         if let Some(kept) = &mut self.kept {
             let before = kept.stored_keys.replace(sent.clone());
             if let Some(mut used) = self.keyring.take() {
+                let is_new = |key: &&UserKey| sent.created_after_loss.contains(&key.id);
+                let created = Vec::from_iter(sent.keys.iter().filter(is_new).cloned());
                 if let Some(before) = before {
                     used.keys
                         .retain(|key| before.keys.contains(key) == sent.keys.contains(key));
@@ -84,6 +86,11 @@ impl Safeguards {
                     used.superseded.retain(|id| !before.superseded.contains(id));
                     if before.auth_webhook != sent.auth_webhook {
                         used.auth_webhook = None;
+                    }
+                }
+                for key in created {
+                    if !used.keys.contains(&key) {
+                        used.keys.push(key);
                     }
                 }
                 used.superseded.append(&mut sent.superseded);

@@ -18,6 +18,8 @@ use crate::state::{DeliveryMut, key::Key, nodes::Node, store::Store};
 pub struct Keys {
     /// The tenants' keys, for all edges.
     pub keyring: Keyring,
+    /// When each of those was created, by its ID; Unix ms.
+    pub created_ms: BTreeMap<String, u64>,
     /// The keys from controllers' files, which are bound to no tenant. Only for edges that joined by a token: the others
     /// have files of their own.
     pub unbound: Vec<UserKey>,
@@ -37,6 +39,10 @@ impl Delivery {
         keyring.backbone_version = backbone.to_wire();
         let local = keys.auth_webhooks.get(&Some(node.info.country.clone()));
         keyring.auth_webhook = local.or(keys.auth_webhooks.get(&None)).cloned();
+        if let Some(since_ms) = store.unaccepted_since_ms() {
+            let newer = keys.created_ms.iter().filter(|(_, ms)| **ms >= since_ms);
+            keyring.created_after_loss = newer.map(|(id, _)| id.clone()).collect();
+        }
         if is_member(store, node) {
             keyring.keys.extend_from_slice(&keys.unbound);
         }

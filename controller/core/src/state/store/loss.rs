@@ -210,6 +210,11 @@ impl Store {
         Some(Generation::new(loss.old_era, revisions.max().unwrap_or(0)))
     }
 
+    /// When the loss that no operator has accepted yet was noticed, Unix ms.
+    pub fn unaccepted_since_ms(&self) -> Option<u64> {
+        self.loss.unaccepted().map(|loss| loss.since_ms)
+    }
+
     /// Whether restrictions may be lost of which this leader knows nothing.
     pub fn may_lack_restrictions(&self) -> bool {
         self.loss.unaccepted().is_some() && !self.loss.remembers
@@ -268,7 +273,7 @@ impl Store {
             })
         });
         Some(longspan_api::StoreLoss {
-            since_ms: self.loss.unaccepted()?.since_ms,
+            since_ms: self.unaccepted_since_ms()?,
             kept: kept.take(MAX_NAMED).collect(),
         })
     }

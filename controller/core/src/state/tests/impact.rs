@@ -108,7 +108,7 @@ fn a_drained_relay_cannot_take_over_from_another_one() {
         let (id, target) = (world.next_id(), Target::Node(node(relay)));
         let request = OverrideRequest {
             target,
-            action: OverrideAction::Set(OverrideKind::Drain { deadline_ms: 0 }),
+            action: OverrideAction::Set(resource::OverrideKind::Drain { deadline_ms: 0 }),
             reason: String::new(),
             owner: String::new(),
             ttl: None,

@@ -93,7 +93,10 @@ fn lost_members_are_stored_again_before_the_loss_is_accepted() {
     let conn = world.join_with(0, edge(None));
     for number in 0..120 {
         let member = key::Key::Member(node(&format!("hk-edge-{number}")));
-        let writes = vec![Write::put(member.to_string(), r#"{"v": 1, "key": "07"}"#)];
+        let writes = vec![Write::put(
+            member.to_string(),
+            r#"{"v": 1, "key": "07"}"#.into(),
+        )];
         let compares = Vec::new();
         world.engine.commit(&Txn { compares, writes }).unwrap();
     }

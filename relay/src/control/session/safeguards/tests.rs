@@ -45,7 +45,7 @@ fn tell(safeguards: &mut Safeguards, era: u32, is_unaccepted: bool) -> bool {
     safeguards.handle_store(Some(store), &[revoked("stolen", "")], rooms)
 }
 
-/// The IDs in use after the store has sent these, one letter each.
+/// The IDs in use after the store has sent these, one letter each. `n` was created after the loss.
 fn keys(safeguards: &mut Safeguards, ids: &str) -> String {
     let key = |id: char| UserKey {
         id: id.into(),
@@ -54,6 +54,7 @@ fn keys(safeguards: &mut Safeguards, ids: &str) -> String {
     };
     let mut keyring = Keyring {
         keys: ids.chars().map(key).collect(),
+        created_after_loss: vec!["n".into()],
         ..Default::default()
     };
     safeguards.complete_keys(&mut keyring);
@@ -75,6 +76,16 @@ fn only_changes_after_the_loss_add_or_revoke_keys() {
     assert_eq!(keys(it, "ad"), "cd", "b is revoked and d created");
     assert!(tell(it, 2, false));
     assert_eq!(keys(it, "ad"), "ad");
+}
+
+#[test]
+fn a_key_that_was_created_after_the_loss_reaches_an_edge_that_connects_later() {
+    let safeguards = &mut Safeguards::default();
+    keys(safeguards, "b");
+    tell(safeguards, 1, true);
+    assert_eq!(keys(safeguards, "an"), "bn");
+    assert_eq!(keys(safeguards, "an"), "bn");
+    assert_eq!(keys(safeguards, "a"), "b");
 }
 
 #[test]
