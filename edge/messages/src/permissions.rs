@@ -124,9 +124,12 @@ impl Permissions {
         let key = message.key.as_deref().filter(|key| key.starts_with(VOTES));
         if let Some(key) = key {
             let vote = Vote::read(&body());
-            // Clients of release 0.9 repeat their vote with each status. Staff may delete votes.
-            let is_exempt =
-                vote.as_ref() == view.vote(key) || (self.is_staff && message.body.is_empty());
+            // A teacher's vote may follow her poll so closely that this edge's view lacks that.
+            let is_early = |vote: &Vote| view.poll().is_none_or(|poll| poll.id != vote.poll);
+            let is_of_staff =
+                self.is_staff && (message.body.is_empty() || vote.as_ref().is_some_and(is_early));
+            // Clients of release 0.9 repeat their vote with each status.
+            let is_exempt = is_of_staff || vote.as_ref() == view.vote(key);
             if !is_exempt && !view.poll().is_some_and(|poll| poll.accepts(vote.as_ref())) {
                 return Err(Forbidden::PollEnded);
             }

@@ -191,6 +191,22 @@ fn of_a_vote_with_a_status_others_get_only_the_status() {
 }
 
 #[test]
+fn a_teacher_can_vote_before_her_poll_is_committed_but_not_after_its_end() {
+    let mut test = student();
+    let is_admin = true;
+    test.rejoin(
+        &Access {
+            is_admin,
+            ..anna(Grants::All)
+        },
+        Value::Null,
+    );
+    assert_eq!(test.write("vote/anna", vote("p", 0), None), "sent");
+    test.ask("p", false);
+    assert_eq!(test.write("vote/anna", vote("p", 1), None), "poll_ended");
+}
+
+#[test]
 fn the_result_is_final_when_the_poll_ends() {
     let mut test = student();
     assert_eq!(test.write("vote/anna", vote("p", 0), None), "poll_ended");
