@@ -11,9 +11,9 @@ use std::{
 };
 
 use longspan_proto::{
-    ids::TrackId,
+    ids::{Position, TrackId},
     time::Time,
-    wire::{EndReason, Message, fragment::Fragment},
+    wire::{EndReason, Message, Priority, fragment::Fragment},
 };
 use parking_lot::{Mutex, MutexGuard};
 use rustc_hash::FxHashMap;
@@ -23,6 +23,7 @@ use crate::{
     forward::{Forwarder, Input, LocalEvent, LocalKey, Output, PeerKey, StreamKey},
     inbox::Inbox,
     quic::repairing::Repairing,
+    repair::Repair,
 };
 
 /// The monotonic clock of this process. It starts at zero, or at an offset in tests.
@@ -183,7 +184,7 @@ impl Engine {
     }
 
     /// Passes on what has come in datagrams: `inputs` to the core, and `fragments`, each with its age in µs, to the
-    /// peers that still wait for their frames.
+    /// peers and local subscribers that still wait for their frames.
     pub fn fragments_arrived(
         &self,
         from: PeerKey,
@@ -196,15 +197,25 @@ impl Engine {
             }
             for of_frame in fragments.chunk_by(|(_, a), (_, b)| (a.id, a.frame) == (b.id, b.frame))
             {
-                let Fragment { id, frame, .. } = of_frame[0].1;
-                for (peer, delivery) in state.core.waiting_for(from, id, frame) {
-                    if let Some(outputs) = state.peers.get(&peer)
-                        && let Some(mut repair) = outputs.repair.if_used()
-                    {
+                let first = &of_frame[0].1;
+                let is_audio = first.piece.priority == Priority::Realtime;
+                for (peer, delivery) in state.core.waiting_for(from, first.id, first.frame) {
+                    let send = |repair: &mut Repair| {
                         for (age_us, fragment) in of_frame {
                             repair.send_ahead(now, fragment, *age_us, &delivery);
                         }
+                    };
+                    if let Some(outputs) = state.peers.get(&peer)
+                        && outputs.repair.offer(is_audio, send).is_some()
+                    {
                         outputs.repair.outgoing.notify_one();
+                    }
+                }
+                if is_audio && first.count == 1 {
+                    let waiting = state.core.locals_waiting_for(from, first.id, first.frame);
+                    for inbox in waiting.iter().filter_map(|local| state.locals.get(local)) {
+                        let (group, frame) = (first.id.group, first.frame);
+                        inbox.push_ahead(Position { group, frame }, &first.piece);
                     }
                 }
             }

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use longspan_proto::wire::EndReason;
+use longspan_proto::{
+    ids::Position,
+    wire::{EndReason, Frame},
+};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -16,9 +19,22 @@ pub(crate) const MAX_EVENTS: usize = 4_096;
 pub(crate) const MAX_BYTES: usize = 32 << 20;
 /// Events after which the subscription ends: its reader has not read for thousands of dropped groups.
 const END_AFTER: usize = 2 * MAX_EVENTS;
+/// Frames that wait ahead of their turn. Further ones come only in their turn.
+const MAX_AHEAD: usize = 64;
+
+/// What a subscriber gets that takes frames out of order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Arrival {
+    /// The next event, as every subscriber gets it.
+    InTurn(LocalEvent),
+    /// A frame of audio that has overtaken a missing one. It comes again in its turn, unless its group is dropped.
+    Ahead(Position, Frame),
+}
 
 #[derive(Default)]
 struct Queue {
+    /// `None`: the subscriber takes no frames out of order.
+    ahead: Option<VecDeque<(Position, Frame)>>,
     events: VecDeque<LocalEvent>,
     bytes: usize,
     /// Groups whose further events are discarded.
@@ -44,15 +60,34 @@ impl Inbox {
         self.arrived.notify_one();
     }
 
-    /// The next event; `None` after `End`.
-    pub async fn next(&self) -> Option<LocalEvent> {
+    /// From now on [`next`](Inbox::next) also returns frames ahead of their turn.
+    pub fn take_ahead(&self) {
+        self.lock().ahead.get_or_insert_default();
+    }
+
+    pub fn push_ahead(&self, position: Position, frame: &Frame) {
+        if let Some(ahead) = &mut self.lock().ahead
+            && ahead.len() < MAX_AHEAD
+        {
+            ahead.push_back((position, frame.clone()));
+            self.arrived.notify_one();
+        }
+    }
+
+    /// What has arrived next; `None` after `End`.
+    pub async fn next(&self) -> Option<Arrival> {
         loop {
             let arrived = self.arrived.notified();
             {
                 let mut queue = self.lock();
+                // A frame must not come ahead after it has come in its turn.
+                let ahead = queue.ahead.as_mut().and_then(VecDeque::pop_front);
+                if let Some((position, frame)) = ahead {
+                    return Some(Arrival::Ahead(position, frame));
+                }
                 if let Some(event) = queue.events.pop_front() {
                     queue.bytes -= size(&event);
-                    return Some(event);
+                    return Some(Arrival::InTurn(event));
                 }
                 if queue.ended {
                     return None;

@@ -253,6 +253,13 @@ impl World {
             return;
         }
         let now = self.now;
+        // QUIC sends datagrams before streams.
+        if self
+            .conn(id)
+            .is_some_and(|conn| conn.halves[side].repair.waiting() > 0)
+        {
+            self.send_datagrams(id, side);
+        }
         loop {
             let Some(conn) = self.conns[id as usize].as_deref_mut() else {
                 return;
@@ -280,7 +287,7 @@ impl World {
                 [false, false] => None,
             });
             let Some(transmit) = next else { break };
-            let taken = match half.repair.is_unused() {
+            let taken = match half.repair.is_unused() && !transmit.opens_audio() {
                 true => Taken::No,
                 false => half.repair.take(local, &transmit),
             };

@@ -442,3 +442,10 @@ pub enum Transmit {
         stream: StreamKey,
     },
 }
+
+impl Transmit {
+    /// Whether it begins a group of audio or messages.
+    pub fn opens_audio(&self) -> bool {
+        matches!(self, Transmit::Open { class, .. } if *class == Priority::Realtime)
+    }
+}

@@ -12,7 +12,7 @@ use longspan_proto::{
 #[cfg(test)]
 use super::peer::Peer;
 use super::{
-    Delivery, Forwarder, LocalEvent, Output, PeerKey, StreamKey, Transmit,
+    Delivery, Forwarder, LocalEvent, LocalKey, Output, PeerKey, StreamKey, Transmit,
     receiver::{self, DropReason, Dropped, Step, To},
     track,
 };
@@ -122,6 +122,27 @@ impl Forwarder {
 
     /// The peers that wait for a frame of which a part has come from this one.
     pub fn waiting_for(&self, from: PeerKey, id: GroupId, frame: u64) -> Vec<(PeerKey, Delivery)> {
+        self.receivers_waiting(from, id, frame, |to, delivery| match to {
+            To::Peer(peer, _) => Some((peer, delivery)),
+            To::Local(_) => None,
+        })
+    }
+
+    /// The consumers inside this node that wait for it.
+    pub fn locals_waiting_for(&self, from: PeerKey, id: GroupId, frame: u64) -> Vec<LocalKey> {
+        self.receivers_waiting(from, id, frame, |to, _| match to {
+            To::Peer(..) => None,
+            To::Local(local) => Some(local),
+        })
+    }
+
+    fn receivers_waiting<T>(
+        &self,
+        from: PeerKey,
+        id: GroupId,
+        frame: u64,
+        select: impl Fn(To, Delivery) -> Option<T>,
+    ) -> Vec<T> {
         let GroupId {
             subscription,
             group,
@@ -148,12 +169,9 @@ impl Forwarder {
             .attached
             .iter()
             .filter_map(|key| self.receivers.get(*key));
-        let waiting = receivers.filter_map(|receiver| match receiver.to {
-            To::Peer(peer, _) if receiver.wants(Position { group, frame }) => {
-                Some((peer, receiver.delivery(&track.request.terms, group, frame)))
-            }
-            _ => None,
-        });
+        let waiting = receivers
+            .filter(|receiver| receiver.wants(Position { group, frame }))
+            .filter_map(|it| select(it.to, it.delivery(&track.request.terms, group, frame)));
         waiting.collect()
     }
 

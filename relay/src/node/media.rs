@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::{
     engine::Engine,
     forward::{Input, LocalEvent, LocalKey},
-    inbox::Inbox,
+    inbox::{Arrival, Inbox},
 };
 
 /// The publisher of a track. Dropping it ends the track.
@@ -119,11 +119,25 @@ impl Subscription {
 
     /// The next event; `None` after `End`. Cancel safe.
     pub async fn next(&mut self) -> Option<LocalEvent> {
-        let event = self.inbox.next().await;
-        if let Some(LocalEvent::Path(path)) = &event {
+        loop {
+            if let Arrival::InTurn(event) = self.next_arrival().await? {
+                return Some(event);
+            }
+        }
+    }
+
+    /// Asks for frames of audio that have overtaken a missing one. Only [`next_arrival`](Self::next_arrival) returns them.
+    pub fn take_ahead(&self) {
+        self.inbox.take_ahead();
+    }
+
+    /// The next event, or a frame ahead of its turn. Cancel safe.
+    pub async fn next_arrival(&mut self) -> Option<Arrival> {
+        let arrival = self.inbox.next().await;
+        if let Some(Arrival::InTurn(LocalEvent::Path(path))) = &arrival {
             self.path.clone_from(path);
         }
-        event
+        arrival
     }
 }
 

@@ -38,6 +38,7 @@ use tokio_util::{
     task::TaskTracker,
 };
 
+pub use crate::inbox::Arrival;
 pub use crate::{
     autonomy::{AutonomyStatus, Knowledge, RoomStatus},
     calls::call::{Call, CallError, CallReceiver, CallSender, IncomingCall},

@@ -48,6 +48,17 @@ impl Repairing {
         self.is_used.load(Ordering::Relaxed).then(|| self.lock())
     }
 
+    /// Runs `offer` unless everything goes in streams. Audio is offered in any case, since a conversation uses datagrams
+    /// on clean links too.
+    pub fn offer<R>(&self, is_audio: bool, offer: impl FnOnce(&mut Repair) -> R) -> Option<R> {
+        let mut core = self.if_used().or_else(|| is_audio.then(|| self.lock()))?;
+        let result = offer(&mut core);
+        if is_audio && !core.is_unused() {
+            self.is_used.store(true, Ordering::Relaxed);
+        }
+        Some(result)
+    }
+
     pub fn measure(&self, now: Time, measured: Measured) {
         let mut core = self.lock();
         core.measure(now, measured);

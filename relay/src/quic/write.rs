@@ -115,8 +115,8 @@ impl Writer {
         while let Some(transmit) = self.taken.pop_front() {
             let repair = &self.peer.repair;
             let taken = repair
-                .if_used()
-                .map_or(Taken::No, |mut repair| repair.take(now, &transmit));
+                .offer(transmit.opens_audio(), |repair| repair.take(now, &transmit))
+                .unwrap_or(Taken::No);
             if taken != Taken::No {
                 repair.outgoing.notify_one();
                 if let Taken::FromStream(stream) = taken {

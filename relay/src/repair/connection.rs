@@ -135,10 +135,12 @@ impl Repair {
         self.ahead.retain(|_, sent| now < *sent + AHEAD_FOR);
     }
 
-    /// Whether [`Repair::take`] takes nothing until the next [`Repair::measure`].
+    /// Whether [`Repair::take`] takes nothing until the next [`Repair::measure`], except for [audio that begins](Transmit::opens_audio).
     pub fn is_unused(&self) -> bool {
         let forced = self.config.forced.map(|mode| mode == Mode::Streams);
-        self.groups.is_empty() && forced.unwrap_or_else(|| policy::is_good(&self.link))
+        self.groups.is_empty()
+            && self.ahead.is_empty()
+            && forced.unwrap_or_else(|| policy::is_good(&self.link))
     }
 
     /// The share of packets that QUIC declares lost although they arrive.
@@ -181,11 +183,16 @@ impl Repair {
     }
 
     /// Passes on a fragment from another link before its frame is whole, so that both links repair at the same time.
+    ///
+    /// A conversation's audio goes ahead even on a link with streams, and its group then continues in fragments.
     pub fn send_ahead(&mut self, now: Time, fragment: &Fragment, age_us: u64, delivery: &Delivery) {
-        let choice = self.choose(&self.need_of(&fragment.piece, age_us, delivery));
+        let need = self.need_of(&fragment.piece, age_us, delivery);
+        let choice = self.choose(&need);
+        let may_pass =
+            choice.mode != Mode::Streams || (need.is_conversation && self.config.forced.is_none());
         let has_room = self.ahead.len() < MAX_AHEAD && self.waiting() < AHEAD_WAITING;
         let key = (delivery.id, fragment.frame, fragment.index);
-        if choice.mode != Mode::Streams && has_room && self.ahead.insert(key, now).is_none() {
+        if may_pass && has_room && self.ahead.insert(key, now).is_none() {
             let fragment = Fragment {
                 id: delivery.id,
                 stamp: Stamp::new(now, age_us),
@@ -339,7 +346,7 @@ impl Repair {
 
     fn open(&mut self, stream: StreamKey, header: &GroupHeader, need: Need) -> Taken {
         let choice = self.choose(&need);
-        if choice.mode == Mode::Streams {
+        if choice.mode == Mode::Streams && !self.has_sent_ahead(GroupId::of(header)) {
             return Taken::No;
         }
         self.groups.insert(
@@ -364,7 +371,8 @@ impl Repair {
     ) -> Taken {
         let need = self.need_of(frame, age_us, delivery);
         let choice = self.choose(&need);
-        if choice.mode == Mode::Streams && !self.groups.contains_key(&stream) {
+        let is_in_fragments = self.groups.contains_key(&stream) || self.has_sent_ahead(delivery.id);
+        if choice.mode == Mode::Streams && !is_in_fragments {
             return Taken::No;
         }
         let (id, number) = (delivery.id, delivery.frame);
@@ -384,6 +392,11 @@ impl Repair {
             Some(_) => Taken::Yes,
             None => Taken::FromStream(stream),
         }
+    }
+
+    fn has_sent_ahead(&self, id: GroupId) -> bool {
+        let mut of_group = self.ahead.range((id, 0, 0)..=(id, u64::MAX, u16::MAX));
+        of_group.next().is_some()
     }
 
     fn push(&mut self, record: &Record, choice: Choice) {
@@ -415,6 +428,7 @@ impl Repair {
             deadline: self.config.deadline,
             age: Duration::ZERO,
             is_confined: false,
+            is_conversation: false,
         }
     }
 
@@ -423,6 +437,10 @@ impl Repair {
         Need {
             deadline: deadline.min(delivery.budget.unwrap_or(Duration::MAX)),
             is_confined: delivery.is_confined,
+            // Messages have no budget, and only rooms that are not interactive name a deadline.
+            is_conversation: priority == Priority::Realtime
+                && delivery.budget.is_some()
+                && delivery.deadline.is_zero(),
             ..self.usual_need(priority)
         }
     }

@@ -321,6 +321,36 @@ fn fragments_that_went_ahead_are_not_sent_again() {
 }
 
 #[test]
+fn speech_passes_a_missing_frame_on_a_link_with_streams_and_its_group_stays_whole() {
+    let mut pair = Pair::new(CLEAN, 1);
+    pair.measured.rtt = Duration::from_millis(2);
+    pair.measure(0);
+    let live = |number| Delivery {
+        budget: Some(Duration::from_secs(4)),
+        ..delivery(0, number)
+    };
+    let send = |pair: &mut Pair, number| {
+        pair.send(Transmit::Frame {
+            stream: StreamKey(0),
+            frame: frame(number, 80),
+            age_us: 0,
+            delivery: live(number),
+        })
+    };
+    assert_eq!(send(&mut pair, 0), Taken::No);
+    pair.ends[0].send_ahead(pair.now, &fragments(0, 2, 80)[0], 0, &live(2));
+    pair.run(110);
+    assert_eq!(pair.ends[1].take_fragments(), fragments(0, 2, 80));
+    assert_eq!(send(&mut pair, 1), Taken::FromStream(StreamKey(0)));
+    assert_eq!([send(&mut pair, 2), pair.finish(0)], [Taken::Yes; 2]);
+    pair.run(110);
+    pair.ends[1]
+        .continue_stream(pair.now, StreamKey(5), &header(0, 1))
+        .unwrap();
+    assert_eq!(pair.received(), ["1: 80 bytes", "2: 80 bytes", "finished"]);
+}
+
+#[test]
 fn short_writes_to_a_stream_go_in_pieces_where_much_is_lost() {
     let message = Bytes::from_static(b"message");
     let mut pair = Pair::new(BORDER, 1);

@@ -15,7 +15,7 @@ use longspan_proto::{
 };
 use longspan_relay::{
     forward::LocalEvent,
-    node::{Publisher, Subscription, Verb},
+    node::{Arrival, Publisher, Subscription, Verb},
     repair::policy::Mode,
 };
 use longspan_tests::{eventually, within};
@@ -169,6 +169,46 @@ async fn a_group_changes_to_fragments_on_each_link_without_a_missing_frame() {
         })
     };
     lesson.until(Priority::VideoDelta, 3_000, is_repaired).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn speech_overtakes_a_lost_frame_and_still_arrives_whole_and_in_order() {
+    let lesson = Lesson::begin(None).await;
+    let speech = lesson.world.handle("hk").publish(track("speech"));
+    speech.group(0, 0, 0);
+    let (listener, budget) = (lesson.world.handle("cn-beijing"), Duration::from_secs(60));
+    let mut subscription = listener.subscribe(track("speech"), id("hk"), Start::Latest, budget);
+    subscription.take_ahead();
+    lesson.lose(LOSSY);
+    let nth = |index| Frame {
+        priority: Priority::Realtime,
+        ..frame(0, index, 600)
+    };
+    let (mut in_turn, mut ahead) = (0, 0);
+    for end in (1..=MAX_BURSTS).map(|burst| burst * BURST) {
+        (in_turn..end).for_each(|index| speech.frame(nth(index)));
+        while in_turn < end {
+            match within("a frame", subscription.next_arrival())
+                .await
+                .unwrap()
+            {
+                Arrival::Ahead(position, frame) => {
+                    assert!(position.frame >= in_turn);
+                    assert_eq!(frame.payload, nth(position.frame).payload);
+                    ahead += 1;
+                }
+                Arrival::InTurn(LocalEvent::Frame { index, .. }) => {
+                    assert_eq!(index, in_turn);
+                    in_turn += 1;
+                }
+                Arrival::InTurn(_) => {}
+            }
+        }
+        if ahead >= BURST {
+            return;
+        }
+    }
+    panic!("only {ahead} of {in_turn} frames came ahead");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -147,6 +147,7 @@ fn need(traffic: Traffic) -> Need {
         deadline: traffic.mode.budget().max(policy::DEADLINE),
         age: Duration::ZERO,
         is_confined: false,
+        is_conversation: false,
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) const NOTICE: Duration = Duration::from_millis(25);
 const STILL_MISSING: f64 = 1e-5;
 /// Kept free before the deadline, for jitter and timers.
 const MARGIN: Duration = Duration::from_millis(25);
-/// How long parity may hold up frames on a link that loses little, and where the deadline cannot be kept anyway.
+/// How long parity may hold up frames on a link that loses little, in a conversation, and where the deadline cannot be kept anyway.
 const SHORT_WAIT: Duration = Duration::from_millis(80);
 /// The same where much is lost: longer blocks need less parity.
 const LONG_WAIT: Duration = Duration::from_millis(180);
@@ -103,6 +103,8 @@ pub struct Need {
     pub age: Duration,
     /// It may cross some countries only, and a second path could lead through others.
     pub is_confined: bool,
+    /// It is audio of a conversation, whose listeners take frames out of order.
+    pub is_conversation: bool,
 }
 
 /// How frames cross a link.
@@ -185,11 +187,13 @@ pub fn choose(link: &Link, need: &Need) -> Choice {
         true => link.small_room > 0.0,
         false => link.room > 2.0 * link.loss.share + 0.05,
     };
+    // On a stream, the first lost packet would hold up the speech behind it for a round trip.
+    let avoids_streams = need.is_conversation && link.rtt >= NEAR;
     let (mode, reason) = if link.reordered >= REORDERING {
         (Mode::Fragments, "QUIC would retransmit reordered packets")
-    } else if link.loss.share < CLEAN {
+    } else if link.loss.share < CLEAN && !avoids_streams {
         (Mode::Streams, "packet loss is negligible")
-    } else if is_resending_in_time(link, need) {
+    } else if is_resending_in_time(link, need) && !avoids_streams {
         (Mode::Streams, "retransmissions arrive in time")
     } else if !has_room {
         (Mode::Streams, "the link has no spare capacity for FEC")
@@ -208,7 +212,7 @@ pub fn choose(link: &Link, need: &Need) -> Choice {
     }
 }
 
-/// Whether streams are chosen for every frame.
+/// Whether streams are chosen for every frame that is not part of a conversation.
 pub fn is_good(link: &Link) -> bool {
     link.reordered < REORDERING && (link.loss.share < CLEAN || link.rtt < NEAR)
 }
@@ -247,11 +251,16 @@ fn protect(link: &Link, need: &Need) -> Protection {
         .deadline
         .saturating_sub(need.age + link.rtt / 2 + MARGIN)
         .max(SHORT_WAIT);
+    let usable = if need.is_conversation {
+        SHORT_WAIT
+    } else {
+        slack
+    };
     let wait = (SHORT_WAIT + Duration::from_secs_f64(loss))
         .min(LONG_WAIT)
-        .min(slack);
+        .min(usable);
     // Where there is time to ask, parity covers the usual losses, and only unlucky blocks get more.
-    let after_asking = slack.checked_sub(link.rtt + NOTICE);
+    let after_asking = usable.checked_sub(link.rtt + NOTICE);
     if need.priority < Priority::VideoKey {
         // Few bytes, so parity does nearly all. It is spread, or it would share packets and bursts.
         return Protection {
@@ -297,6 +306,7 @@ mod tests {
         deadline: Duration::from_millis(400),
         age: Duration::ZERO,
         is_confined: false,
+        is_conversation: false,
     };
     const AUDIO: Need = Need {
         priority: Priority::Realtime,
@@ -316,6 +326,21 @@ mod tests {
                 delay: Duration::from_millis(150),
             }),
             copy_loss: 0.0,
+        }
+    }
+
+    #[test]
+    fn a_conversation_leaves_its_stream_on_all_but_short_links_and_gets_its_parity_soon() {
+        let speech = Need {
+            is_conversation: true,
+            is_confined: true,
+            ..AUDIO
+        };
+        assert_eq!(choose(&link(0.0, 14), &speech).mode, Mode::Streams);
+        for (share, rtt_ms) in [(0.0, 15), (0.002, 30), (0.15, 200)] {
+            let choice = choose(&link(share, rtt_ms), &speech);
+            assert_eq!(choice.mode, Mode::Fragments, "{share}, {rtt_ms} ms");
+            assert!(choice.protection.gather + choice.protection.spread <= SHORT_WAIT);
         }
     }
 
