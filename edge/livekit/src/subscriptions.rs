@@ -54,6 +54,8 @@ impl Section {
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
     is_automatic: bool,
+    /// The client has declined somebody's audio.
+    has_declined: bool,
     choices: HashMap<String, bool>,
     settings: HashMap<String, UpdateTrackSettings>,
     wanted: BTreeMap<TrackId, TrackInfo>,
@@ -129,6 +131,8 @@ impl Subscriptions {
                     && *self.choices.get(&info.sid).unwrap_or(&self.is_automatic)
                 {
                     wanted.push((id, info));
+                } else {
+                    self.has_declined |= can_subscribe && kind_of(info) == Kind::Audio;
                 }
             }
         }
@@ -294,6 +298,7 @@ impl Subscriptions {
                 .or_insert((Sections::default(), without_video));
             sections.is_encrypted = self.encrypted.contains(&info.stream);
             sections.is_private = self.private.contains(&info.stream);
+            sections.is_chosen = !self.is_automatic || self.has_declined;
             if section.kind == Kind::Audio {
                 sections.audio = Some(section.mid.clone());
             } else {

@@ -106,9 +106,12 @@ pub struct Catalog {
     /// never see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opus: Option<OpusTrack>,
-    /// There is a track with that Opus only while it is [among the loudest](crate::voices) of its room.
+    /// There is a track with that Opus in the order of its arrival, while it is [among the loudest](crate::voices) of its room.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_voice: bool,
+    /// Nothing has been withheld from that track so far.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_voice_complete: bool,
     /// What else the publisher sends: other languages, cameras, qualities. A viewer may choose one in place of the
     /// track of its kind. Outside `tracks`, which has what everybody plays who chooses nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -283,6 +286,7 @@ impl Default for Catalog {
             encoder: None,
             opus: None,
             has_voice: false,
+            is_voice_complete: false,
             renditions: Vec::new(),
         }
     }

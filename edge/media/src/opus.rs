@@ -41,7 +41,7 @@ pub fn without_transcoding(catalog: &Catalog) -> Catalog {
 }
 
 /// The length of a packet in samples at 48 kHz (RFC 6716 §3.1). `None` if it is invalid.
-pub(crate) fn samples(packet: &[u8]) -> Option<u32> {
+pub fn samples(packet: &[u8]) -> Option<u32> {
     const MAX: u32 = 5_760;
     let toc = packet.first()?;
     let config = usize::from(toc >> 3);

@@ -50,6 +50,7 @@ pub struct Speakers {
 #[derive(Debug)]
 struct Speaker {
     gate: u64,
+    group: Option<usize>,
     /// At its last signal.
     peak: f32,
     at: u64,
@@ -76,6 +77,7 @@ impl Speakers {
         Gate {
             id: self.gates,
             limit,
+            group: None,
             noise: INAUDIBLE,
             plateau: (f32::INFINITY, 0),
             state: State::Open,
@@ -84,7 +86,8 @@ impl Speakers {
     }
 
     /// Whether a gate is open. `signal`: its packet, unless that is faint noise.
-    fn select(&mut self, gate: u64, limit: usize, signal: Option<Signal>, now: u64) -> bool {
+    fn select(&mut self, gate: &Gate, signal: Option<Signal>, now: u64) -> bool {
+        let (limit, group, gate) = (gate.limit, gate.group, gate.id);
         let selected = &mut self.selected;
         selected.retain(|it| now.abs_diff(it.at) < HOLD);
         let own = selected.iter().position(|it| it.gate == gate);
@@ -97,15 +100,23 @@ impl Speakers {
             if !signal.is_steady {
                 peak = peak.max(before.loudness(now));
             }
-        } else if selected.len() >= limit {
-            selected.sort_by(|a, b| b.loudness(now).total_cmp(&a.loudness(now)));
-            let replaced = selected.pop_if(|it| it.loudness(now) + MARGIN <= peak);
-            if replaced.is_none() {
+        } else if selected.iter().filter(|it| it.group == group).count() >= limit {
+            let rivals = (0..).zip(&*selected).filter(|(_, it)| it.group == group);
+            let quietest = rivals
+                .map(|(position, it)| (position, it.loudness(now)))
+                .min_by(|a, b| a.1.total_cmp(&b.1));
+            let Some((position, _)) = quietest.filter(|(_, level)| level + MARGIN <= peak) else {
                 return false;
-            }
+            };
+            selected.swap_remove(position);
         }
         let at = now;
-        selected.push(Speaker { gate, peak, at });
+        selected.push(Speaker {
+            gate,
+            group,
+            peak,
+            at,
+        });
         true
     }
 }
@@ -115,6 +126,8 @@ impl Speakers {
 pub struct Gate {
     id: u64,
     limit: usize,
+    /// Its breakout group. It competes only with the voices that its listeners get.
+    pub group: Option<usize>,
     /// In dBov.
     noise: f32,
     /// The level at its last marked change, and that time.
@@ -147,7 +160,12 @@ impl Gate {
         };
         let signal = (is_above_noise || level >= LOUD).then_some(Signal { rank, is_steady });
         self.noise = (self.noise + NOISE_RISE).min(level.max(INAUDIBLE - ABOVE_NOISE));
-        speakers.select(self.id, self.limit, signal, now)
+        speakers.select(self, signal, now)
+    }
+
+    /// Whether it has passed the last packet.
+    pub fn is_open(&self) -> bool {
+        matches!(self.state, State::Open)
     }
 
     /// What to send for a packet.
@@ -210,6 +228,18 @@ mod tests {
             Vec::from_iter(own.iter().map(|it| it.1.timestamp / opus::FRAME_MICROS))
         };
         gates.into_iter().map(own).collect()
+    }
+
+    #[test]
+    fn a_voice_competes_only_within_its_breakout_group() {
+        let mut speakers = Speakers::default();
+        let heard = [(1, -10), (2, -30), (1, -30), (2, -12)].map(|(group, level)| {
+            let mut gate = speakers.gate(1);
+            gate.group = Some(group);
+            gate.is_selected(&mut speakers, level, 0)
+        });
+        assert_eq!(heard, [true, true, false, true]);
+        assert_eq!(speakers.selected.len(), 2);
     }
 
     #[test]

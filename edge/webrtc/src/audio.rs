@@ -29,9 +29,16 @@ const MAX_RESENT: usize = 2;
 /// From these packet losses on, a packet carries one more copy. Each keeps the remaining loss below about 1 %.
 const LOSS_STEPS: [f32; 3] = [0.01, 0.08, 0.19];
 
-/// How many previous packets each packet should repeat.
-pub(crate) fn copies_for(loss: f32) -> usize {
-    LOSS_STEPS.iter().filter(|step| loss >= **step).count()
+/// A copy is kept until the loss is below this share of its step. With few packets the measurement scatters that widely.
+const HYSTERESIS: f32 = 2.0 / 3.0;
+
+/// How many previous packets each packet should repeat, if that is `current` so far.
+pub(crate) fn copies_for(loss: f32, current: usize) -> usize {
+    let steps = LOSS_STEPS.iter().enumerate();
+    let is_reached = |(index, step): &(usize, &f32)| {
+        loss >= *step * if *index < current { HYSTERESIS } else { 1.0 }
+    };
+    steps.filter(is_reached).count()
 }
 
 /// See the [module](self).
@@ -161,9 +168,10 @@ mod tests {
     #[test]
     fn redundancy_follows_the_loss() {
         assert_eq!(
-            [0.0, 0.009, 0.01, 0.15, 0.3, 1.0].map(copies_for),
+            [0.0, 0.009, 0.01, 0.15, 0.3, 1.0].map(|loss| copies_for(loss, 0)),
             [0, 0, 1, 2, 3, 3]
         );
+        assert_eq!([0.06, 0.05, 0.0].map(|loss| copies_for(loss, 2)), [2, 1, 0]);
         let mut sender = AudioSender::default();
         (0..5).for_each(|number| assert!(send(&mut sender, number, 400).is_empty()));
         sender.copies = 3;

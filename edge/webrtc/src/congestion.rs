@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A round trip this much above the shortest one is a queue. Wi-Fi jitter stays below it.
+/// A delay this much above the shortest one is a queue. Wi-Fi jitter stays below it.
 const QUEUE: Duration = Duration::from_millis(80);
 
 /// Packet loss from which a link counts as overloaded without a queue, as behind a policer.
@@ -22,7 +22,15 @@ const OVERFLOW: f32 = 0.05;
 const OVERFLOWING_QUEUE: Duration = Duration::from_millis(200);
 const STANDING_QUEUE: Duration = Duration::from_millis(700);
 
-/// A round trip that does not shrink for this long, although less is sent, is a longer path and not a queue.
+/// While a queue below this neither grows by more than a twentieth of the time nor overflows, everything arrives: the
+/// packets are only held up, as in a handover between cells.
+const HARMLESS_QUEUE: Duration = Duration::from_millis(400);
+const GROWTH: u32 = 20;
+
+/// Packet loss beyond the random loss from which not everything arrives.
+const LOSSLESS: f32 = 0.01;
+
+/// A delay that does not shrink for this long, although less is sent, is a longer path and not a queue.
 const DRAIN: Duration = Duration::from_millis(2_500);
 
 /// The time that a measurement of packet loss covers.
@@ -37,8 +45,8 @@ const UNDERRATED: f64 = 1.5;
 /// The loss of an overload stays in the measurement for this long, and in the estimate.
 const AFTERMATH: Duration = Duration::from_millis(1_500);
 
-/// The shortest round trip is forgotten after one to two of these, since paths change.
-const BASE_RTT_WINDOW: Duration = Duration::from_secs(10);
+/// The shortest delay is forgotten after one to two of these, since paths change.
+const BASE_WINDOW: Duration = Duration::from_secs(10);
 
 /// The limit is lifted when everything has fitted for this long.
 const CALM: Duration = Duration::from_secs(10);
@@ -65,7 +73,10 @@ const LOSS_GAIN: f32 = 0.2;
 /// What the client's feedback shows.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Feedback {
-    pub(crate) rtt: Duration,
+    /// Towards the client, plus any constant. Receiver reports give only the round trip.
+    pub(crate) delay: Duration,
+    /// How often transport-wide feedback has given a delay so far.
+    pub(crate) measurements: u64,
     /// In the last second, from 0 to 1.
     pub(crate) loss: f32,
     /// In bit/s.
@@ -79,8 +90,8 @@ pub(crate) struct Feedback {
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Congestion {
-    /// The shortest round trip in the previous and the current window, and when that began.
-    base_rtt: Option<([Duration; 2], Instant)>,
+    /// The shortest delay in the previous and the current window, and when that began.
+    base_delay: Option<([Duration; 2], Instant)>,
     /// The feedback of the last [`WINDOW`].
     recent: VecDeque<(Instant, Feedback)>,
     queue: Option<Queue>,
@@ -89,13 +100,15 @@ pub(crate) struct Congestion {
     floor: u64,
     /// For how long less than that has arrived. It counts down once the limit is no lower.
     faded: Duration,
+    /// When a limit was last lifted because its queue had vanished.
+    restored: Option<Instant>,
 }
 
-/// Successive round trips that were too long.
+/// Successive delays that were too long.
 #[derive(Debug, Clone, Copy)]
 struct Queue {
     since: Instant,
-    /// The round trip when it last changed markedly, and that time.
+    /// The delay when it last changed markedly, and that time.
     level: (Duration, Instant),
 }
 
@@ -106,6 +119,8 @@ struct Limit {
     is_astray: bool,
     /// A fade has just ended, and the estimate does not show that yet.
     has_recovered: bool,
+    /// No packet has been lost to this congestion.
+    is_lossless: bool,
     congested: Instant,
     probed: Instant,
     /// When the limit was last too low for something.
@@ -115,13 +130,15 @@ struct Limit {
 impl Congestion {
     pub(crate) fn handle(&mut self, now: Instant, feedback: Feedback) {
         let Feedback {
-            rtt,
+            delay,
             loss,
             estimate,
             ..
         } = feedback;
-        // Without new reports the previous round trip is repeated.
-        let is_stale = self.recent.back().is_some_and(|(_, last)| last.rtt == rtt);
+        // Without new reports the previous delay is repeated.
+        let is_stale = self.recent.back().is_some_and(|(_, last)| {
+            (last.delay, last.measurements) == (delay, feedback.measurements)
+        });
         let elapsed = self
             .recent
             .back()
@@ -133,12 +150,23 @@ impl Congestion {
             return;
         }
         let had_queue = self.queue.is_some();
-        let queued = self.queued(now, rtt, loss);
+        let queued = self.queued(now, delay, loss);
         let patience = match loss >= self.random_loss + OVERFLOW {
             true => OVERFLOWING_QUEUE,
             false => STANDING_QUEUE,
         };
-        let is_congested = loss >= OVERLOAD || queued.is_some_and(|queued| queued >= patience);
+        let is_lossless = loss < self.random_loss + LOSSLESS && !feedback.is_coarse;
+        let is_harmless = is_lossless && self.limit.is_none() && self.is_queue_steady();
+        let is_congested =
+            loss >= OVERLOAD || (!is_harmless && queued.is_some_and(|queued| queued >= patience));
+        if let Some(limit) = &mut self.limit {
+            limit.is_lossless &= is_lossless;
+            // A deep buffer also drains without loss, so this is tried seldom.
+            let may_try = self.restored.is_none_or(|at| now >= at + TRIAL_INTERVAL);
+            if limit.is_lossless && had_queue && queued.is_none() && may_try {
+                (self.limit, self.restored) = (None, Some(now));
+            }
+        }
         // A link is full only while it has a queue.
         let full_for = queued.filter(|_| loss < OVERLOAD).unwrap_or(WINDOW * 2);
         if is_congested && let Some(arriving) = self.arriving(full_for) {
@@ -162,6 +190,7 @@ impl Congestion {
                 bitrate,
                 is_astray: estimate > bitrate * 2,
                 has_recovered: false,
+                is_lossless: is_lossless && self.limit.is_none_or(|limit| limit.is_lossless),
                 congested: now,
                 probed: self.limit.map_or(now - WINDOW, |limit| limit.probed),
                 withheld: now,
@@ -250,7 +279,7 @@ impl Congestion {
 
     /// The client is on another network.
     pub(crate) fn forget_path(&mut self) {
-        (self.base_rtt, self.queue) = (None, None);
+        (self.base_delay, self.queue) = (None, None);
     }
 
     /// The bit/s that reached the client in at most the last `span`: what was sent and not lost, over the time that it
@@ -259,19 +288,31 @@ impl Congestion {
         let (now, last) = self.recent.back()?;
         let (since, first) = (self.recent.iter()).find(|(at, _)| at < now && *now - *at <= span)?;
         let bits = 8.0 * (last.sent - first.sent) as f64 * f64::from(1.0 - last.loss);
-        let time = (*now - *since + last.rtt).saturating_sub(first.rtt);
+        let time = (*now - *since + last.delay).saturating_sub(first.delay);
         Some(bits / time.max((*now - *since) / 2).as_secs_f64())
     }
 
+    /// Whether there is a short queue that has not grown in the last [`WINDOW`].
+    fn is_queue_steady(&self) -> bool {
+        let Some(((queue, (bases, _)), (now, last))) =
+            self.queue.zip(self.base_delay).zip(self.recent.back())
+        else {
+            return false;
+        };
+        let first = self.recent.iter().find(|(at, _)| *at >= queue.since);
+        last.delay < bases[0].min(bases[1]) + HARMLESS_QUEUE
+            && first.is_some_and(|(at, first)| last.delay <= first.delay + (*now - *at) / GROWTH)
+    }
+
     /// For how long there has been a queue.
-    fn queued(&mut self, now: Instant, rtt: Duration, loss: f32) -> Option<Duration> {
-        if rtt <= self.base_rtt(now, rtt) + QUEUE {
+    fn queued(&mut self, now: Instant, delay: Duration, loss: f32) -> Option<Duration> {
+        if delay <= self.base_delay(now, delay) + QUEUE {
             self.queue = None;
         } else {
-            let (since, level) = (now, (rtt, now));
+            let (since, level) = (now, (delay, now));
             let Queue { level, .. } = self.queue.get_or_insert(Queue { since, level });
-            if rtt.abs_diff(level.0) > QUEUE || loss >= OVERLOAD {
-                *level = (rtt, now);
+            if delay.abs_diff(level.0) > QUEUE || loss >= OVERLOAD {
+                *level = (delay, now);
             } else if now >= level.1 + DRAIN && self.limit.is_some() {
                 self.forget_path();
                 self.limit = None;
@@ -280,12 +321,12 @@ impl Congestion {
         self.queue.map(|queue| now - queue.since)
     }
 
-    fn base_rtt(&mut self, now: Instant, rtt: Duration) -> Duration {
-        let ([previous, current], since) = self.base_rtt.get_or_insert(([rtt; 2], now));
-        if now >= *since + BASE_RTT_WINDOW {
-            (*previous, *current, *since) = (*current, rtt, now);
+    fn base_delay(&mut self, now: Instant, delay: Duration) -> Duration {
+        let ([previous, current], since) = self.base_delay.get_or_insert(([delay; 2], now));
+        if now >= *since + BASE_WINDOW {
+            (*previous, *current, *since) = (*current, delay, now);
         }
-        *current = rtt.min(*current);
+        *current = delay.min(*current);
         *previous.min(current)
     }
 }

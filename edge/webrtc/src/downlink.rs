@@ -47,6 +47,8 @@ pub(crate) struct Downlink {
     reviewed: Option<Instant>,
     /// The bit/s up to which the estimator probes.
     desired: u64,
+    /// The copies of audio packets that the loss calls for.
+    copies: usize,
 }
 
 impl Downlink {
@@ -73,7 +75,8 @@ impl Downlink {
         };
         let has_many = limit.is_some() && audio.len() >= MANY_SPEAKERS;
         let own_loss = if has_many { PROBE_LOSS } else { 0.0 };
-        let wanted_copies = copies_for(self.congestion.random_loss() - own_loss);
+        let wanted_copies = copies_for(self.congestion.random_loss() - own_loss, self.copies);
+        self.copies = wanted_copies;
         let fits = |copies: &usize| limit.is_none_or(|limit| audio_cost(*copies) <= limit);
         let copies = (1..=wanted_copies).rfind(fits).unwrap_or(0);
 
@@ -102,7 +105,7 @@ impl Downlink {
         for (player, layer) in self.players.values_mut().zip(&layers) {
             player.allot(now, copies, *layer, self.congestion.pace());
             player.skips_discardable = is_short;
-            if is_light && *layer != PAUSED {
+            if (is_light || limit.is_none()) && *layer != PAUSED {
                 player.resume();
             }
             if limit.is_some() {

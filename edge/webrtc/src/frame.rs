@@ -12,7 +12,7 @@ use longspan_media::{
 };
 use longspan_proto::ids::Track;
 
-use crate::packetizer;
+use crate::{opus_clock::OpusClock, packetizer};
 
 /// Audio that comes this soon after the first is from a cache, and old. Browsers would play it, and stay late.
 const CACHED_AUDIO: Duration = Duration::from_millis(200);
@@ -144,6 +144,7 @@ pub(super) struct Converter {
     /// What replaces a stopped camera in an encrypted stream. Clients would fail to decrypt it.
     unencrypted: Option<Bytes>,
     audio_rate: Rate,
+    audio_clock: OpusClock,
     generation: u64,
     /// How many layers there have been.
     begun: u64,
@@ -204,6 +205,7 @@ impl Rate {
 impl Converter {
     pub(super) fn begin(&mut self, catalog: &Catalog) {
         self.timeline.splice();
+        self.audio_clock = OpusClock::default();
         self.generation += 1;
         self.layers.iter_mut().for_each(|it| it.expected = None);
         self.set_catalog(catalog);
@@ -357,9 +359,10 @@ impl Converter {
     }
 
     fn convert_audio(&mut self, event: TrackEvent, now: Instant) -> Option<RtcFrame> {
-        let TrackEvent::Sample { sample, .. } = event else {
+        let TrackEvent::Sample { mut sample, .. } = event else {
             return None;
         };
+        sample.timestamp = self.audio_clock.map(sample.timestamp, &sample.data);
         self.audio_rate.add(sample.timestamp, sample.data.len());
         let first = *self.first_audio.get_or_insert(now);
         let is_cached = !self.is_new && now.duration_since(first) < CACHED_AUDIO;

@@ -12,6 +12,7 @@
 //! anything else. A `Session` is pure: time and datagrams are its arguments.
 
 mod audio;
+mod audio_order;
 mod budget;
 mod bundle;
 mod bundle_state;
@@ -37,7 +38,9 @@ mod measurement;
 mod notices;
 mod offer;
 mod offered_servers;
+mod one_way_delay;
 mod onset;
+mod opus_clock;
 mod outbox;
 mod pacer;
 mod packetizer;

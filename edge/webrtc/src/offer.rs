@@ -38,11 +38,6 @@ const RESENDABLE_FOR: Duration = Duration::from_secs(1);
 /// The largest share of retransmissions in a viewer's video. Repairing a packet loss of 30 % takes 30 %.
 const MAX_RESENT: f32 = 0.4;
 
-/// How many audio packets wait for one that is missing, and for how long: a silent microphone sends few. str0m also takes
-/// padding in RED for a missing packet, and Chromium probes with that while it sends no video.
-const AUDIO_REORDERING: usize = 10;
-const AUDIO_REORDERING_TIME: Duration = Duration::from_millis(200);
-
 /// The payload types of Constrained High and its packets that are sent again, which str0m uses for nothing else. The
 /// client's offer replaces them.
 const CONSTRAINED_HIGH_NUMBERS: (u8, u8) = (37, 38);
@@ -177,7 +172,7 @@ pub(super) fn accept(
     now: Instant,
 ) -> Result<(Rtc, Answer), OfferError> {
     let parsed = parse(offer)?;
-    // Requested audio is resent in RED, and str0m shows requests only among raw packets.
+    // Requested audio is resent in RED.
     let resends_audio =
         direction == Direction::Both || (direction == Direction::Out && has_audio_repair(offer));
     let config = config(direction, credentials, resends_audio);
@@ -369,11 +364,12 @@ fn config(direction: Direction, credentials: IceCreds, resends_audio: bool) -> R
         .enable_h264(true)
         .enable_vp8(true)
         .enable_opus(true, true)
-        .enable_raw_packets(resends_audio)
+        // str0m shows requests for audio, and the times in transport feedback, only among raw packets.
+        .enable_raw_packets(direction != Direction::In)
         .set_sctp_max_buffered_amount(MAX_CHANNEL_BUFFER)
         .set_extension_map(extensions())
-        .set_reordering_timeout_audio(Some(AUDIO_REORDERING_TIME))
-        .set_reordering_size_audio(AUDIO_REORDERING);
+        // No audio waits for a missing packet, and late ones come out of order.
+        .set_reordering_size_audio(0);
     for params in config.codec_config().iter_mut() {
         if params.spec().codec == Codec::Opus {
             params.set_fb_nack(resends_audio || direction == Direction::In);

@@ -160,6 +160,7 @@ impl Peer {
                 (&self.server, self.new_stream(), *view.borrow_and_update());
             let (lines, mut admitted) = (self.lines(sections)?, server.admit_viewer(permit)?);
             admitted.decrypts = sections.is_encrypted;
+            admitted.only_loudest &= !sections.is_chosen;
             let mut playing = server
                 .start_playing(admitted, &self.connection, stream.1, lines, first)
                 .await?;

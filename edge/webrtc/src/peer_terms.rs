@@ -41,6 +41,8 @@ pub struct Sections {
     pub is_encrypted: bool,
     /// Only certain users may watch it.
     pub is_private: bool,
+    /// The client chooses whom it hears, so louder voices that it does not get must not displace this one.
+    pub is_chosen: bool,
 }
 
 /// How a client's stream is published.

@@ -311,8 +311,13 @@ impl Player {
             }
         }
         while !is_video && let Some((timestamp, payload)) = self.audio.poll_late() {
-            let age = Duration::from_secs(units.wrapping_sub(timestamp).into()) / rate.get();
-            let at = frame.at.checked_sub(age).unwrap_or(frame.at);
+            // The frame may itself have come out of order, and be the older one.
+            let age = units.wrapping_sub(timestamp) as i32;
+            let distance = Duration::from_secs(age.unsigned_abs().into()) / rate.get();
+            let at = match age < 0 {
+                true => frame.at + distance,
+                false => frame.at.checked_sub(distance).unwrap_or(frame.at),
+            };
             stream.write_rtp(
                 RtpWrite::new(own, sequences.next(line.mid), timestamp, at, payload)
                     .nackable(false),

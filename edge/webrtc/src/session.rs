@@ -30,6 +30,7 @@ use super::{
     measurement::{Measured, Measurement},
     notices::{Notice, Notices, StreamId},
     offer::{self, Answer, CONNECT_TIMEOUT, OfferError},
+    one_way_delay::OneWayDelay,
     outbox::Outbox,
     peer_terms::PeerEvent,
     player::{Layers, Player},
@@ -90,6 +91,7 @@ pub(super) struct Session {
     peer: Option<Box<PeerState>>,
     requests: VecDeque<Request>,
     measurement: Measurement,
+    delay: OneWayDelay,
     /// The round trip and the packet loss in the newest receiver report.
     report: Option<(Duration, f32)>,
     /// When the client last sent anything.
@@ -129,6 +131,7 @@ impl Session {
             peer: None,
             requests: VecDeque::new(),
             measurement: Measurement::default(),
+            delay: OneWayDelay::default(),
             report: None,
             heard: now,
             audio_sent: now,
@@ -541,18 +544,7 @@ impl Session {
             Event::MediaEgressStats(stats) => {
                 self.report = stats.rtt.zip(stats.loss).or(self.report)
             }
-            Event::RawPacket(packet) => {
-                if let RawPacket::RtcpRx(Rtcp::Nack(nack)) = *packet {
-                    for player in self.downlink.players.values_mut() {
-                        let ssrcs = player.lines().audio.and_then(|line| line.ssrcs);
-                        if ssrcs.is_some_and(|(ssrc, _)| ssrc == nack.ssrc) {
-                            for entry in nack.reports.iter() {
-                                player.audio_sender().request(entry.pid, entry.blp);
-                            }
-                        }
-                    }
-                }
-            }
+            Event::RawPacket(packet) => self.raw_packet(*packet, now),
             Event::ChannelOpen(channel, label) => match &mut self.peer {
                 Some(peer) => peer.channels.open(channel, &label),
                 None => self.notices.open(&mut self.rtc, channel, &label),
@@ -564,6 +556,28 @@ impl Session {
                 }
             }
             Event::Closed => self.is_over = true,
+            _ => {}
+        }
+    }
+
+    fn raw_packet(&mut self, packet: RawPacket, now: Instant) {
+        match packet {
+            RawPacket::RtpTx(header, _) => {
+                if let Some(number) = header.ext_vals.transport_cc {
+                    self.delay.sent(now, number);
+                }
+            }
+            RawPacket::RtcpRx(Rtcp::Twcc(feedback)) => self.delay.feedback(now, feedback),
+            RawPacket::RtcpRx(Rtcp::Nack(nack)) => {
+                for player in self.downlink.players.values_mut() {
+                    let ssrcs = player.lines().audio.and_then(|line| line.ssrcs);
+                    if ssrcs.is_some_and(|(ssrc, _)| ssrc == nack.ssrc) {
+                        for entry in nack.reports.iter() {
+                            player.audio_sender().request(entry.pid, entry.blp);
+                        }
+                    }
+                }
+            }
             _ => {}
         }
     }
@@ -593,15 +607,17 @@ impl Session {
         let levels = levels.map(|(mid, level)| PeerEvent::Level(mid.to_string(), level));
         self.requests.extend(levels.map(Request::Notify));
         self.is_over |= now > self.used + EMPTY;
-        let measured = stats
-            .rtt
-            .map_or(self.report, |rtt| Some(rtt).zip(stats.egress_loss_fraction));
-        if let Some(((rtt, loss), estimate)) = measured.zip(stats.bwe_tx) {
+        let measured = match stats.rtt {
+            Some(_) => self.delay.get().zip(stats.egress_loss_fraction),
+            None => self.report,
+        };
+        if let Some(((delay, loss), estimate)) = measured.zip(stats.bwe_tx) {
             let estimate = estimate.as_u64();
             (self.downlink.congestion).handle(
                 now,
                 Feedback {
-                    rtt,
+                    delay,
+                    measurements: self.delay.count(),
                     loss,
                     estimate,
                     is_coarse: stats.rtt.is_none(),

@@ -56,6 +56,8 @@ struct Link {
     bitrate: u64,
     loss: f64,
     delay: Duration,
+    /// Further delay towards the client, and from it.
+    held_up: [Duration; 2],
     random: StdRng,
     busy_until: Instant,
     is_uplink_cut: bool,
@@ -83,7 +85,8 @@ impl Link {
             return;
         }
         if !self.random.random_bool(self.loss) {
-            self.in_flight[usize::from(is_up)].push_back((leaves + self.delay, datagram.to_vec()));
+            let arrives = leaves + self.delay + self.held_up[usize::from(is_up)];
+            self.in_flight[usize::from(is_up)].push_back((arrives, datagram.to_vec()));
         }
     }
 
@@ -171,6 +174,7 @@ impl Class {
             bitrate: 100_000_000,
             loss: 0.0,
             delay: Duration::from_millis(rtt_ms / 2),
+            held_up: Default::default(),
             random: StdRng::seed_from_u64(1),
             busy_until: now,
             is_uplink_cut: false,
@@ -585,6 +589,25 @@ fn a_longer_path_is_not_taken_for_a_queue() {
 }
 
 #[test]
+fn video_continues_while_the_client_uploads_or_its_packets_are_held_up_once() {
+    let upload = Vec::from_iter((0..50).map(|step| [0, 120 + step % 6 * 56]));
+    for delays_ms in [upload, vec![[300, 0]; 3], vec![[900, 0]; 4]] {
+        let mut class = Class::of((96_000, &[(800_000, 720)]), 40);
+        for step in &delays_ms {
+            class.link.held_up = step.map(Duration::from_millis);
+            (0..400).for_each(|_| class.step());
+        }
+        class.link.held_up = Default::default();
+        class.run(4);
+        assert!(class.run(4).video[0].0 >= 0.95, "{delays_ms:?}");
+        assert!(
+            class.notices.is_empty() || delays_ms[0][0] > 400,
+            "{delays_ms:?}"
+        );
+    }
+}
+
+#[test]
 fn audio_survives_a_swinging_bitrate() {
     for source in [BROWSER, OBS] {
         let mut class = Class::of(source, 60);
@@ -699,7 +722,7 @@ fn silent_microphones_take_nothing_from_video_and_keep_the_session_alive() {
 }
 
 #[test]
-fn a_silent_microphones_packet_waits_briefly_for_missing_ones() {
+fn a_microphones_packets_wait_for_no_missing_one() {
     let mut class = Class::of(SMALL_CAMERA, 20);
     let now = |class: &Class| class.started + STEP * class.millis as u32;
     let (began, mut change) = (now(&class), class.client.sdp_api());
@@ -718,14 +741,13 @@ fn a_silent_microphones_packet_waits_briefly_for_missing_ones() {
     let lines = Lines::first(&answer.lines[2..]);
     class.session.add_receiver(1, Receiver::new(lines, frames));
 
-    // Padding takes sequence numbers, and brings no frames.
-    for (packet, number) in [(0, 1), (1, 5)] {
+    for (packet, number) in [(0, 1), (4, 5), (2, 3)] {
         let (pt, at) = (lines.audio.unwrap().pt.unwrap(), now(&class));
-        let write = RtpWrite::new(pt, number.into(), packet * 14_400, at, [0xf8, 1, 2]);
+        let write = RtpWrite::new(pt, number.into(), packet * 960, at, [0xf8, 1, 2]);
         let mut api = class.client.direct_api();
         api.stream_tx_by_mid(mid, None).unwrap().write_rtp(write);
         class.feed_client(at, Input::Timeout(at));
-        (0..300).for_each(|_| class.step());
+        (0..20).for_each(|_| class.step());
         assert!(published.try_recv().is_ok(), "packet {packet}");
     }
 }

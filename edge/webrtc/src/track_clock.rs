@@ -6,6 +6,12 @@ use longspan_media::{AUDIO_MISSING_AFTER, Kind};
 /// How far a frame moves with each frame towards its place beside the audio: not visible.
 const STEP: i64 = 1_000;
 
+/// A larger error in the first sender reports is corrected at once. ITU-R BT.1359: viewers notice 45 ms.
+const NOTICEABLE: i64 = 45_000;
+
+/// A late packet of audio is at most this much older than the newest one. An older one has a new clock.
+const LATEST_PACKET: u64 = 2_000_000;
+
 /// A larger difference is no measurement: the browser's wall clock was set. Or it is a pause of the audio, which
 /// `Ingest` corrects.
 const MAX_CORRECTION: i64 = AUDIO_MISSING_AFTER as i64;
@@ -41,6 +47,10 @@ struct Clock {
     last: Option<(u64, i64)>,
     /// How much of its pauses may still turn out to be stalls of the network, and how late frames were before them.
     paused: (i64, i64),
+    /// The time of its newest frame.
+    newest: u64,
+    /// It has been at its place beside the audio. Until then its place depends on when its first frame happened to arrive.
+    is_placed: bool,
 }
 
 /// Maps all clocks to one timeline, which begins with the session.
@@ -59,17 +69,37 @@ impl TrackClocks {
     /// Maps the time of a frame that arrived at `arrived`.
     pub(super) fn map(&mut self, id: ClockId, time: u64, arrived: u64) -> u64 {
         let first = arrived as i64 - time as i64;
-        let mut offset = *self.clock(id).offset.get_or_insert(first);
+        let clock = self.clock(id);
+        let mut offset = *clock.offset.get_or_insert(first);
+        if id == ClockId(0) && time < clock.newest && clock.newest - time < LATEST_PACKET {
+            // A packet that was sent again says nothing about the clock.
+            return (time as i64 + offset).max(0) as u64;
+        }
+        let interval = time as i64 - std::mem::replace(&mut clock.newest, time) as i64;
         let pause = self.pause(id, arrived, first - offset).unwrap_or(0);
-        offset += pause + self.error(id).map_or(0, |error| error.clamp(-STEP, STEP));
+        offset += pause + self.correction(id, interval);
         let clock = self.clock(id);
         clock.offset = Some(offset);
         clock.last = Some((arrived, first - offset));
         if pause > 0 {
             (clock.wall, clock.paused) = (None, (clock.paused.0 + pause, first - offset));
+            self.0.iter_mut().for_each(|clock| clock.is_placed = false);
         }
         self.follow_stall(id, first - offset);
         (time as i64 + offset).max(0) as u64
+    }
+
+    /// How far a frame moves that comes `interval` after the previous one. It never moves before that one.
+    fn correction(&mut self, id: ClockId, interval: i64) -> i64 {
+        let Some(error) = self.error(id) else {
+            return 0;
+        };
+        let clock = self.clock(id);
+        clock.is_placed |= error.abs() <= NOTICEABLE;
+        match clock.is_placed {
+            true => error.clamp(-STEP, STEP),
+            false => error.max(-(interval - STEP).max(STEP)),
+        }
     }
 
     /// For how long the audio's clock stood still before a frame that is `late`. It counts samples, and a browser has
@@ -139,6 +169,41 @@ mod tests {
         // A wall clock that was set says nothing.
         clocks.report(video, 1_700_000_100_000_000, video_start);
         assert_eq!(clocks.map(video, video_start + 4_000_000, 0), 4_050_000);
+    }
+
+    #[test]
+    fn a_track_whose_first_frame_was_late_is_in_sync_within_a_second_and_stays_in_order() {
+        let [audio, video] = [Kind::Audio, Kind::Video].map(|kind| ClockId::new(kind, 0));
+        for late in [audio, video] {
+            let mut clocks = TrackClocks::default();
+            let mut before =
+                [audio, video].map(|id| clocks.map(id, 0, 900_000 * u64::from(id == late)));
+            for id in [audio, video] {
+                clocks.report(id, 1_700_000_000_000_000, 0);
+            }
+            for time in (1..=25).map(|frame| frame * 40_000) {
+                let times = [audio, video].map(|id| clocks.map(id, time, time));
+                assert!(times[0] > before[0] && times[1] > before[1], "{times:?}");
+                before = times;
+            }
+            assert!(
+                before[0].abs_diff(before[1]) <= NOTICEABLE as u64,
+                "{before:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn audio_that_was_sent_again_keeps_its_place() {
+        let (mut clocks, audio) = (TrackClocks::default(), ClockId::new(Kind::Audio, 0));
+        for (time, arrived) in [
+            (0, 0),
+            (40_000, 40_000),
+            (20_000, 320_000),
+            (340_000, 340_000),
+        ] {
+            assert_eq!(clocks.map(audio, time, arrived), time);
+        }
     }
 
     /// The time of the first audio frame after 8 s without audio, whose clock stood still.

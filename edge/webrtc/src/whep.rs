@@ -38,7 +38,7 @@ pub(crate) struct Admitted {
     /// See [`Selection::decrypts`].
     pub decrypts: bool,
     /// See [`Selection::only_loudest`].
-    only_loudest: bool,
+    pub only_loudest: bool,
 }
 
 /// What a viewer with these sections reads of a stream.

@@ -7,12 +7,13 @@ use futures_util::future::BoxFuture;
 use longspan_media::{
     AudioCodec, Codec, Content, Kind, Packet, VideoCodec, VideoSource, h264::AccessUnit, vp8,
 };
-use longspan_rooms::{Permit, Protocol, metrics::rejected};
-use longspan_streams::publish::{Admitted, End, Options, Publisher};
+use longspan_rooms::{Permit, Protocol, clock::sleep_until_some, metrics::rejected};
+use longspan_streams::publish::{Admitted, End, MediaError, Options, Publisher};
 use str0m::media::MediaTime;
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use crate::{
+    audio_order::AudioOrder,
     connection::{Connection, Remote},
     notices::StreamId,
     offer::{Direction, Lines},
@@ -73,6 +74,7 @@ impl Server {
     ) -> Result<JoinHandle<Option<End>>, OpenError> {
         let options = Options {
             simulcast: true,
+            has_voice: true,
             queues: false,
             reconnects: publishing.reconnects,
             source: publishing.source,
@@ -142,29 +144,76 @@ async fn forward(
     started: Instant,
 ) -> Result<(), End> {
     let key_frame_requests = publisher.key_frame_requests();
-    let mut clocks = TrackClocks::default();
-    let mut write = |publisher: &mut Publisher, received: Received| {
-        publisher.received(received.data.data.len());
-        publisher.set_muted(received.kind, received.is_muted);
-        publisher.set_audio_level(received.data.ext_vals.audio_level);
-        let timestamp = timestamp(&mut clocks, started, &received);
-        let mut packets = packets(&received, timestamp).into_iter();
-        packets.try_for_each(|packet| publisher.write(packet))
+    let mut writer = Writer {
+        started,
+        clocks: TrackClocks::default(),
+        audio: AudioOrder::new(),
     };
     if let Some(first) = first {
-        write(publisher, first)?;
+        writer.write(publisher, &first)?;
     }
     let mut waiting = Vec::new();
     loop {
+        let due = writer.audio.poll_timeout();
         tokio::select! {
             // The layers of a frame come together.
             count = media.recv_many(&mut waiting, MAX_WAITING) => match count {
-                0 => return Ok(()),
-                _ => waiting.drain(..).try_for_each(|received| write(publisher, received))?,
+                0 => return Ok(writer.release_audio(publisher, None)?),
+                _ => waiting.drain(..).try_for_each(|received| writer.write(publisher, &received))?,
             },
+            () = sleep_until_some(due.map(Into::into)) => writer.release_audio(publisher, due)?,
             () = key_frame_requests.notified() => session.request_key_frame(),
             end = publisher.ended() => return Err(end),
         }
+    }
+}
+
+/// Writes what a session receives to its publisher.
+struct Writer {
+    started: Instant,
+    clocks: TrackClocks,
+    /// Each packet with whether it was muted when it arrived.
+    audio: AudioOrder<(Packet, bool)>,
+}
+
+impl Writer {
+    fn write(&mut self, publisher: &mut Publisher, received: &Received) -> Result<(), MediaError> {
+        let Received {
+            kind,
+            is_muted,
+            data,
+            ..
+        } = received;
+        publisher.received(data.data.len());
+        let timestamp = timestamp(&mut self.clocks, self.started, received);
+        for packet in packets(received, timestamp) {
+            if *kind == Kind::Video {
+                publisher.set_muted(*kind, *is_muted);
+                publisher.write(packet)?;
+                continue;
+            }
+            let (now, number) = (data.network_time, **data.seq_range.start());
+            self.audio.push(now, number, (packet.clone(), *is_muted));
+            self.release_audio(publisher, Some(now))?;
+            publisher.set_muted(*kind, *is_muted);
+            publisher.write_voice(packet, data.ext_vals.audio_level)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the audio that need not wait at this time; without one, all of it.
+    fn release_audio(
+        &mut self,
+        publisher: &mut Publisher,
+        now: Option<Instant>,
+    ) -> Result<(), MediaError> {
+        while let Some(now) = now.or(self.audio.poll_timeout())
+            && let Some((packet, is_muted)) = self.audio.poll(now)
+        {
+            publisher.set_muted(Kind::Audio, is_muted);
+            publisher.write(packet)?;
+        }
+        Ok(())
     }
 }
 

@@ -61,6 +61,14 @@ async function largeClass(t, world) {
     await world.plays("bot", ...all);
   });
 
+  await t.test("a listener who chooses her subscriptions", async (t) => {
+    await world.join(t, "tutor", world.url("cn-shanghai"), world.token("math", "tutor"), { auto_subscribe: false });
+    const soft = students.find((name) => !selected.includes(name));
+    await within("she knows the soft voice", () => world.python(`"${soft}" in tutor.room.remote_participants`));
+    await world.python(`[it.set_subscribed(True) for it in tutor.room.remote_participants["${soft}"].track_publications.values()]`);
+    await world.plays("tutor", `${soft}/audio`);
+  });
+
   await world.python("teacher.me.unpublish_track(*teacher.me.track_publications)");
   await world.plays("listener", ...all);
 }

@@ -197,6 +197,11 @@ impl Ingest {
         Ok(sample.map_or_else(Vec::new, |sample| self.output(sample)))
     }
 
+    /// The time in µs that an audio packet with this timestamp would get now. `None` before the first packet.
+    pub fn audio_time(&self, timestamp: i64) -> Option<u64> {
+        self.timestamps.follow(Kind::Audio, timestamp)
+    }
+
     /// Whether viewers have a screen's image, which stays valid for as long as no packet comes.
     pub fn shows_screen(&self) -> bool {
         self.has_catalog && self.repeater.shows_screen()

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use longspan_media::{
     AudioCodec, Catalog, CatalogError, Grouper, GrouperOutput, Kind, Sample,
     hls::{SplitCounter, extra_segments},
+    voices,
 };
 use longspan_proto::{
     ids::{Generation, Stream, Track, TrackId},
@@ -59,7 +60,7 @@ pub(super) struct PublishedGeneration {
     /// Tells the conversion that the generation has ended.
     conversion: Option<DropGuard>,
     renditions: Renditions,
-    pub(super) voice: Voice,
+    voice: Voice,
     pub(super) transcoded: TranscodedRenditions,
 }
 
@@ -109,9 +110,8 @@ impl PublishedGeneration {
         Ok(PublishedGeneration {
             renditions: Renditions::new(node.clone(), catalog_track.id().clone()),
             voice: Voice::new(
-                node.clone(),
+                publish(voices::track()),
                 in_room.clone(),
-                catalog_track.id().clone(),
                 publications.voices,
             ),
             transcoded: TranscodedRenditions::new(
@@ -160,7 +160,7 @@ impl PublishedGeneration {
         catalog.hls_target = self.hls_numbers.target;
         (catalog.hls_breaks, catalog.hls_splits) = Default::default();
         catalog.transcoding_limit = self.applicant.refusal();
-        catalog.has_voice = self.voice.has_begun();
+        catalog.is_voice_complete = catalog.has_voice && self.voice.is_complete;
         if let Some(before) = &mut self.catalog {
             catalog.hls_discontinuity = before.hls_discontinuity;
             catalog.hls_breaks = std::mem::take(&mut before.hls_breaks);
@@ -282,13 +282,6 @@ impl PublishedGeneration {
             return Ok(());
         }
         let (kind, timestamp) = (sample.kind, sample.timestamp);
-        if kind == Kind::Audio {
-            self.voice.publish(&sample, wall)?;
-            let has_voice = self.voice.has_begun();
-            self.change_catalog(wall, |catalog, _| {
-                std::mem::replace(&mut catalog.has_voice, has_voice) != has_voice
-            })?;
-        }
         let outputs = self.grouper.push(sample, wall)?;
         if let Some(first) = outputs.first() {
             let mut extent = self.extent.lock();
@@ -342,6 +335,23 @@ impl PublishedGeneration {
             self.store_next_numbers();
         }
         Ok(self.renditions.advance(kind, timestamp, wall)?)
+    }
+
+    /// See [`Voice::publish`].
+    pub(super) fn publish_voice(
+        &mut self,
+        sample: Sample,
+        level: Option<i8>,
+        wall: u64,
+    ) -> Result<(), MediaError> {
+        if self.registration.is_superseded() {
+            return Ok(());
+        }
+        self.voice.publish(sample, level, wall)?;
+        let has_withheld = !self.voice.is_complete;
+        Ok(self.change_catalog(wall, |catalog, _| {
+            has_withheld && std::mem::take(&mut catalog.is_voice_complete)
+        })?)
     }
 
     /// Publishes a sample of a rendition that the catalog names, with its decoder config.

@@ -8,7 +8,7 @@ use longspan_access::{
     stream_key,
 };
 use longspan_clock::unix_micros;
-use longspan_media::{Content, Ingest, Ingested, Kind, Packet, VideoSource};
+use longspan_media::{Content, Ingest, Ingested, Kind, Packet, Sample, VideoSource};
 use longspan_proto::{ids::Generation, own_stream::stream_of};
 use longspan_rooms::{OnAir, Permit, RightsWatch, clock::sleep_until_some, metrics::Session};
 use tokio::{
@@ -34,6 +34,8 @@ pub struct Options {
     pub reconnects: bool,
     /// Its frames are end-to-end encrypted.
     pub is_encrypted: bool,
+    /// It also [writes each Opus packet as that arrives](Publisher::write_voice).
+    pub has_voice: bool,
     /// Its first samples wait for no other track.
     pub is_prompt: bool,
     /// What its video shows.
@@ -56,6 +58,7 @@ pub struct Publisher {
     source: VideoSource,
     /// By [`Kind`].
     muted: [bool; 2],
+    has_voice: bool,
     /// Its audio is heard however many others are louder.
     is_always_heard: bool,
     /// Video tracks that were forbidden and have had no key frame since.
@@ -129,8 +132,10 @@ impl Streams {
                 audience: permit.meet.audience.clone(),
                 source: options.source,
                 muted: [false; 2],
-                // Clients would fail to decrypt the silence that replaces a voice.
+                has_voice: options.has_voice,
+                // Clients would fail to decrypt the silence that replaces a voice. A private one must displace no other.
                 is_always_heard: options.is_encrypted
+                    || permit.meet.audience.is_some()
                     || options.source == VideoSource::Screen
                     || permit.access.is_admin
                     || self.limits.voices == 0,
@@ -217,9 +222,16 @@ impl Publisher {
         self.muted[kind as usize] = is_muted;
     }
 
-    /// Sets the level of the next Opus packet, in dBov. Audio without a level is always heard.
-    pub fn set_audio_level(&mut self, level: Option<i8>) {
-        self.claim.current.voice.level = level.filter(|_| !self.is_always_heard);
+    /// Sends an Opus packet to WebRTC listeners, in any order. All others get it from [`write`](Publisher::write), in order.
+    /// Its level is in dBov; audio without one is always heard.
+    pub fn write_voice(&mut self, packet: Packet, level: Option<i8>) -> Result<(), MediaError> {
+        let time = self.ingest.audio_time(packet.timestamp);
+        let time = time.filter(|_| self.is_allowed(&packet));
+        let (Some(time), Content::Media { data, .. }) = (time, packet.content) else {
+            return Ok(());
+        };
+        let level = level.filter(|_| !self.is_always_heard);
+        (self.claim.current).publish_voice(Sample::audio(time, data), level, unix_micros())
     }
 
     /// Publishes a packet. After an error the client must be disconnected.
@@ -282,6 +294,7 @@ impl Publisher {
             match ingested {
                 Ingested::Catalog(mut catalog) => {
                     catalog.audience = self.audience.as_ref().map(|it| it.borrow().clone());
+                    catalog.has_voice = self.has_voice && catalog.opus.is_some();
                     self.on_air.set_catalog(&catalog);
                     current.set_catalog(catalog, wall)?
                 }

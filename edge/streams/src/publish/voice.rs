@@ -1,73 +1,75 @@
-//! The track `voice`: a microphone while it is among the loudest of a large room (docs/decisions/webrtc.md).
+//! The track `voice`: a microphone's packets as they arrive, while it is among the loudest of a large room
+//! (docs/decisions/webrtc.md).
 
 use std::sync::Arc;
 
-use longspan_media::{
-    Grouper, PayloadError, Sample,
-    voices::{self, Gate},
-};
-use longspan_proto::ids::TrackId;
-use longspan_relay::node::{Handle, Publisher};
-use longspan_rooms::Room;
+use longspan_media::{Grouper, PayloadError, Sample, voices::Gate};
+use longspan_relay::node::Publisher;
+use longspan_rooms::{Room, groups::group_of};
 
 use super::renditions::publish_groups;
 
-/// In a room with up to so many streams, listeners get all audio.
+/// Among up to so many streams, listeners get all audio.
 const SMALL_ROOM: usize = 12;
 
 /// Publishes the track of one generation.
 pub(super) struct Voice {
-    node: Handle,
     room: Arc<Room>,
-    id: TrackId,
+    track: Publisher,
+    grouper: Grouper,
     gate: Gate,
-    /// Of the next sample, in dBov. `None`: it is heard in any case.
-    pub(super) level: Option<i8>,
-    /// It begins with the first packet that is withheld. So listeners change tracks while there is nothing to hear.
-    track: Option<(Publisher, Grouper)>,
+    /// The highest timestamp so far.
+    newest: u64,
+    /// No packet has been withheld. So listeners who need all of it change tracks while there is nothing to hear.
+    pub(super) is_complete: bool,
 }
 
 impl Voice {
-    /// `generation`: the id of any of its tracks. `limit`: how many of the room's voices this edge selects.
-    pub(super) fn new(node: Handle, room: Arc<Room>, generation: TrackId, limit: usize) -> Voice {
-        let gate = room.speakers.lock().gate(limit);
+    /// `limit`: how many of the voices in the room, or in its breakout group, this edge selects.
+    pub(super) fn new(track: Publisher, room: Arc<Room>, limit: usize) -> Voice {
+        let mut gate = room.speakers.lock().gate(limit);
+        gate.group = group_of(&track.id().stream);
         Voice {
-            node,
             room,
-            id: TrackId {
-                track: voices::track(),
-                ..generation
-            },
+            track,
+            grouper: Grouper::new(),
             gate,
-            level: None,
-            track: None,
+            newest: 0,
+            is_complete: true,
         }
     }
 
-    pub(super) fn has_begun(&self) -> bool {
-        self.track.is_some()
-    }
-
-    /// Takes a sample of the publisher's audio. `wall` is the wall clock in µs since the Unix epoch.
-    pub(super) fn publish(&mut self, sample: &Sample, wall: u64) -> Result<(), PayloadError> {
-        let is_selected = self.level.is_none_or(|level| {
-            let is_loud = (self.gate).is_selected(&mut self.room.speakers.lock(), level, wall);
-            is_loud || self.is_room_small()
-        });
-        if is_selected && !self.has_begun() {
-            return Ok(());
-        }
-        let (track, grouper) = (self.track)
-            .get_or_insert_with(|| (self.node.publish(self.id.clone()), Grouper::new()));
-        for sample in self.gate.pass(sample.clone(), is_selected) {
-            publish_groups(track, grouper.push(sample, wall)?);
+    /// Takes a sample with its level in dBov; without one it is heard in any case. `wall` is the wall clock in µs since the
+    /// Unix epoch.
+    pub(super) fn publish(
+        &mut self,
+        sample: Sample,
+        level: Option<i8>,
+        wall: u64,
+    ) -> Result<(), PayloadError> {
+        let passed = if sample.timestamp < self.newest {
+            // Its successors have decided already.
+            Vec::from_iter(self.gate.is_open().then_some(sample))
+        } else {
+            self.newest = sample.timestamp;
+            let is_selected = level.is_none_or(|level| {
+                let is_loud = (self.gate).is_selected(&mut self.room.speakers.lock(), level, wall);
+                is_loud || self.is_among_few()
+            });
+            self.is_complete &= is_selected;
+            self.gate.pass(sample, is_selected)
+        };
+        for sample in passed {
+            publish_groups(&self.track, self.grouper.push(sample, wall)?);
         }
         Ok(())
     }
 
-    fn is_room_small(&self) -> bool {
+    fn is_among_few(&self) -> bool {
         let state = self.room.state();
-        let streams = state.borrow().as_ref().map_or(0, |it| it.streams.len());
-        streams <= SMALL_ROOM
+        let state = state.borrow();
+        let streams = state.iter().flat_map(|state| &state.streams);
+        let mut rivals = streams.filter(|it| group_of(&it.stream) == self.gate.group);
+        rivals.nth(SMALL_ROOM).is_none()
     }
 }

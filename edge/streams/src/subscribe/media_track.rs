@@ -2,12 +2,15 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use longspan_media::{GroupStart, Kind, Reassembler, TrackEvent};
+use longspan_media::{GroupStart, Kind, Reassembler, Sample, TrackEvent};
 use longspan_proto::{
     ids::{NodeId, Position, TrackId},
-    wire::EndReason,
+    wire::{EndReason, Frame},
 };
-use longspan_relay::{forward::LocalEvent, node::Handle};
+use longspan_relay::{
+    forward::LocalEvent,
+    node::{Arrival, Handle},
+};
 use longspan_rooms::Origin;
 
 use super::{lateness::Lateness, subscription::TrackSubscription};
@@ -18,6 +21,8 @@ use crate::{
 
 /// The most unfinished groups that are remembered. When full, the oldest is forgotten.
 const MAX_OPEN: usize = 64;
+/// The most frames that are remembered to have come ahead of their turn: 5 s of speech. A forgotten one is passed on twice.
+const MAX_AHEAD: usize = 256;
 
 /// What comes of a track.
 #[derive(Debug)]
@@ -45,6 +50,8 @@ pub(super) struct MediaTrack {
     /// Groups that have begun and not ended.
     pub(super) open: BTreeSet<u64>,
     reassembler: Reassembler,
+    /// Frames that were passed on ahead of their turn, and are skipped in it.
+    ahead: BTreeSet<Position>,
 }
 
 impl MediaTrack {
@@ -69,6 +76,7 @@ impl MediaTrack {
             log: log.track(kind, origin.deadline()),
             open: BTreeSet::new(),
             reassembler: Reassembler::new(kind),
+            ahead: BTreeSet::new(),
         }
     }
 
@@ -81,11 +89,30 @@ impl MediaTrack {
                 self.reassembler.end(group);
                 return MediaEvent::Track(TrackEvent::Dropped { group });
             }
-            let event = self.subscription.next().await;
-            if let Some(event) = self.handle(event) {
+            let event = match self.subscription.next_arrival().await {
+                Arrival::InTurn(event) => self.handle(event),
+                Arrival::Ahead(position, frame) => self.handle_ahead(position, &frame),
+            };
+            if let Some(event) = event {
                 return event;
             }
         }
+    }
+
+    /// Its punctuality is counted when its turn comes.
+    fn handle_ahead(&mut self, position: Position, frame: &Frame) -> Option<MediaEvent> {
+        let sample = Sample::from_frame(self.kind, frame).ok()?;
+        if self.ahead.len() == MAX_AHEAD {
+            self.ahead.pop_first();
+        }
+        let event = TrackEvent::Sample {
+            group: position.group,
+            index: position.frame,
+            sample,
+        };
+        self.ahead
+            .insert(position)
+            .then_some(MediaEvent::Track(event))
     }
 
     /// Follows how the backbone delivers the track.
@@ -131,6 +158,11 @@ impl MediaTrack {
     fn handle(&mut self, event: LocalEvent) -> Option<MediaEvent> {
         self.observe(&event);
         match event {
+            LocalEvent::Frame {
+                group,
+                index: frame,
+                ..
+            } if self.ahead.remove(&Position { group, frame }) => None,
             LocalEvent::Path(path) => Some(MediaEvent::Path(path)),
             LocalEvent::End { reason, message } => Some(MediaEvent::End(reason, message)),
             event => track_event(&mut self.reassembler, self.subscription.id(), event)

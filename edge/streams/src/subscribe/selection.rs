@@ -58,6 +58,18 @@ impl Selection {
         }
     }
 
+    /// Whether its viewers put audio in order themselves, as the jitter buffers of WebRTC do.
+    pub(super) fn reorders_audio(&self) -> bool {
+        matches!(self.player, Player::WebRtc { .. })
+    }
+
+    /// Whether it reads Opus from the [track](longspan_media::voices::track) on which no packet waits for another.
+    pub(super) fn reads_voice(&self, catalog: &Catalog) -> bool {
+        catalog.has_voice
+            && self.reorders_audio()
+            && (self.only_loudest || catalog.is_voice_complete)
+    }
+
     /// Whether the audio of a stream with this catalog has to be transcoded.
     pub fn needs_transcoding(&self, catalog: &Catalog) -> bool {
         catalog.audio().is_some() && self.audio.is_some_and(|it| it != catalog.source_audio())

@@ -38,7 +38,7 @@ pub(super) enum SourceEvent {
     Finished,
 }
 
-/// The tracks of a generation. Its first three are subscribed at once, which saves a round trip: audio and video
+/// The tracks of a generation. Those that it may need first are subscribed at once, which saves a round trip: audio and video
 /// wait in their subscriptions until the catalog is here.
 pub(super) struct Source {
     node: Handle,
@@ -55,6 +55,8 @@ pub(super) struct Source {
     abandoned: BTreeSet<u64>,
     /// Indexed by [`Kind`]. Only the catalog's tracks remain once it is here.
     media: [Option<MediaTrack>; 2],
+    /// It replaces the audio if the first catalog has it.
+    voice: Option<MediaTrack>,
     /// Lower simulcast layers, the highest first.
     layers: Vec<MediaTrack>,
     /// Only these are wanted of the video.
@@ -75,16 +77,18 @@ impl Source {
     ) -> Source {
         let id = |track| track_id(&selection, &origin, track);
         let start = (start_at == StartAt::Oldest).then_some(OLDEST);
-        let media = Kind::ALL.map(|kind| {
-            let id = id(match kind {
-                Kind::Video => kind.track(),
-                // Only the catalog tells the publisher's own codec.
-                Kind::Audio => selection.audio?.track(),
-            });
-            let mut track = MediaTrack::new(kind, &node, id, &origin, start, budget, &log);
+        let subscribe = |kind, name| {
+            let mut track = MediaTrack::new(kind, &node, id(name), &origin, start, budget, &log);
+            track.subscription.takes_ahead = selection.reorders_audio();
             track.subscription.subscribe();
-            Some(track)
-        });
+            track
+        };
+        let media = [
+            Some(subscribe(Kind::Video, Kind::Video.track())),
+            // Only the catalog tells the publisher's own codec.
+            (selection.audio).map(|codec| subscribe(Kind::Audio, codec.track())),
+        ];
+        let voice = (selection.reorders_audio()).then(|| subscribe(Kind::Audio, voices::track()));
         let catalog = id(Track::new("catalog").expect("a constant of letters"));
         // A catalog is never too old.
         let never = Duration::ZERO;
@@ -100,6 +104,7 @@ impl Source {
             published: None,
             abandoned: BTreeSet::new(),
             media,
+            voice,
             layers: Vec::new(),
             without_first_layer: false,
             lost: false,
@@ -240,12 +245,11 @@ impl Source {
 
     /// Subscribes to the tracks that the catalog adds, and leaves those that it does not name.
     fn subscribe_to(&mut self, catalog: &Catalog) {
+        let mut voice = self.voice.take();
         for kind in Kind::ALL {
             let audio = self.selection.audio.unwrap_or(catalog.source_audio());
             let name = match (kind, audio) {
-                (Kind::Audio, AudioCodec::Opus)
-                    if catalog.has_voice && self.selection.only_loudest =>
-                {
+                (Kind::Audio, AudioCodec::Opus) if self.selection.reads_voice(catalog) => {
                     Some(voices::track())
                 }
                 (Kind::Audio, AudioCodec::Opus) => catalog.opus.map(|_| audio.track()),
@@ -257,7 +261,10 @@ impl Source {
             let id = name.map(|name| track_id(&self.selection, &self.origin, name));
             let known = self.media[kind as usize].as_ref();
             if known.map(|track| track.subscription.id()) != id.as_ref() {
-                let mut next = id.map(|id| self.media_track(kind, id));
+                let mut next = id.map(|id| {
+                    let voice = voice.take_if(|voice| *voice.subscription.id() == id);
+                    voice.unwrap_or_else(|| self.media_track(kind, id))
+                });
                 let replaced = self.media[kind as usize].take();
                 if let Some(replaced) =
                     replaced.filter(|_| kind == Kind::Video && !self.without_first_layer)
@@ -277,15 +284,10 @@ impl Source {
     fn media_track(&self, kind: Kind, id: TrackId) -> MediaTrack {
         let is_oldest = self.catalog.is_none() && self.start_at == StartAt::Oldest;
         let start = (is_oldest || self.budget.is_zero()).then_some(OLDEST);
-        MediaTrack::new(
-            kind,
-            &self.node,
-            id,
-            &self.origin,
-            start,
-            self.budget,
-            &self.log,
-        )
+        let (node, origin) = (&self.node, &self.origin);
+        let mut track = MediaTrack::new(kind, node, id, origin, start, self.budget, &self.log);
+        track.subscription.takes_ahead = self.selection.reorders_audio();
+        track
     }
 
     /// A subscription ended: that of the catalog if `kind` is `None`.

@@ -9,7 +9,7 @@ use longspan_proto::{
 };
 use longspan_relay::{
     forward::LocalEvent,
-    node::{Handle, Subscription},
+    node::{Arrival, Handle, Subscription},
 };
 use longspan_rooms::Origin;
 use tokio::time::{Instant, sleep_until};
@@ -34,6 +34,8 @@ pub(super) struct TrackSubscription {
     backoff: Backoff,
     /// The publisher ended the track.
     pub(super) finished: bool,
+    /// See [`Subscription::take_ahead`].
+    pub(super) takes_ahead: bool,
 }
 
 impl TrackSubscription {
@@ -55,6 +57,7 @@ impl TrackSubscription {
             retry_at: Instant::now(),
             backoff: Backoff::default(),
             finished: false,
+            takes_ahead: false,
         }
     }
 
@@ -68,23 +71,40 @@ impl TrackSubscription {
         self.subscription.get_or_insert_with(|| {
             let start = self.resume.map_or(Start::Latest, Start::At);
             let (track, origin) = (self.track.clone(), self.origin.clone());
-            self.node
-                .subscribe_with(track, origin.node, start, self.budget, origin.ticket)
+            let subscription =
+                (self.node).subscribe_with(track, origin.node, start, self.budget, origin.ticket);
+            if self.takes_ahead {
+                subscription.take_ahead();
+            }
+            subscription
         })
     }
 
     /// The next event. Waits forever once the track has finished. Cancel-safe.
     pub(super) async fn next(&mut self) -> LocalEvent {
+        loop {
+            if let Arrival::InTurn(event) = self.next_arrival().await {
+                return event;
+            }
+        }
+    }
+
+    /// The same, or a frame ahead of its turn.
+    pub(super) async fn next_arrival(&mut self) -> Arrival {
         if self.finished {
             return std::future::pending().await;
         }
         if self.subscription.is_none() {
             sleep_until(self.retry_at).await;
         }
-        let event = self.subscribe().next().await.unwrap_or(LocalEvent::End {
-            reason: EndReason::Unreachable,
-            message: "the node stopped".to_owned(),
-        });
+        let event = match self.subscribe().next_arrival().await {
+            Some(Arrival::InTurn(event)) => event,
+            Some(ahead) => return ahead,
+            None => LocalEvent::End {
+                reason: EndReason::Unreachable,
+                message: "the node stopped".to_owned(),
+            },
+        };
         match &event {
             LocalEvent::Group(header) => {
                 self.backoff.reset();
@@ -100,7 +120,7 @@ impl TrackSubscription {
             }
             LocalEvent::Path(_) => {}
         }
-        event
+        Arrival::InTurn(event)
     }
 
     /// After a refusal of video: pauses, then continues with the newest group rather than with a backlog.
