@@ -1,30 +1,33 @@
-// Lengthens WebRTC's jitter buffer on a link that loses packets, so that retransmissions come in time. Browsers allow for
-// one round trip at most. Pure: time is an argument, in ms.
+// Lengthens WebRTC's jitter buffers on a link that loses packets, so that retransmissions come in time. Browsers allow for
+// one round trip at most. Audio has its redundancy, so its buffer grows only for a listener whose link fades.
+// Pure: time is an argument, in ms.
 
-/** The longest buffer of a user who only listens, and of one who also speaks. */
-export const LISTENING_MS = 1_000;
-export const SPEAKING_MS = 300;
-/** What a freeze or a gap in the audio adds. */
+/** The longest audio buffer of a listener. A browser catches up on this much within 3 s when she goes on stage. */
+export const LISTENING_MS = 600;
+/** By how much video may lag behind the audio to avoid freezes. */
+export const MAX_LAG_MS = 200;
+/** What a freeze or a fade adds. */
 const INCREASE_MS = 400;
-/** Video stands still for as long as its buffer grows, so that happens in steps. */
-const STEP_MS = 80;
-/** Shorter gaps in the audio are concealed well. */
-const GAP_MS = 60;
-/** A freeze counts for this long after a loss. Others are the publisher's, or a busy device's. */
+/** Shorter gaps in the audio are packet loss, and are concealed well. */
+const FADE_MS = 120;
+/** Damage counts for this long after a loss. Other damage is the publisher's, or a busy device's. */
 const BLAME_MS = 1_500;
-/** After this time without loss the buffer shrinks, by this share of the time that passes. */
+/** After this time without a cause a buffer shrinks, by this share of the time that passes. */
 export const CALM_MS = 15_000;
 const DECREASE = 0.05;
 const SAMPLES_PER_MS = 48;
 
+/** The least length of the audio's buffer, and by how much the video's exceeds it. */
+export interface Reserve { audio: number; video: number }
+
 export class JitterBuffer {
-  private target = 0;
-  private wanted = 0;
+  private readonly reserve: Reserve = { audio: 0, video: 0 };
   private lostAt = -Infinity;
+  private fadedAt = -Infinity;
   private last: { now: number; requests: number; freezes: number; concealed: number } | null = null;
 
-  /** Takes a connection's statistics several times a second. Returns the least length of the buffer. */
-  update(now: number, stats: Pick<RTCStatsReport, "values">, isSpeaking: boolean): number {
+  /** Takes a connection's statistics several times a second. */
+  update(now: number, stats: Pick<RTCStatsReport, "values">, isSpeaking: boolean): Reserve {
     const total = { now, requests: 0, freezes: 0, concealed: 0 };
     for (const report of stats.values()) {
       if (report.type !== "inbound-rtp") continue;
@@ -32,14 +35,15 @@ export class JitterBuffer {
       total.freezes += report.freezeCount ?? 0;
       total.concealed += (report.concealedSamples ?? 0) - (report.silentConcealedSamples ?? 0);
     }
-    const last = this.last ?? total;
+    const [last, { reserve }] = [this.last ?? total, this];
     this.last = total;
     if (total.requests > last.requests) this.lostAt = now;
-    const isDamaged = total.freezes > last.freezes || total.concealed - last.concealed >= GAP_MS * SAMPLES_PER_MS;
-    if (isDamaged && now - this.lostAt < BLAME_MS) this.wanted = this.target + INCREASE_MS;
-    if (now - this.lostAt > CALM_MS) this.wanted -= DECREASE * (now - last.now);
-    this.wanted = Math.max(0, Math.min(this.wanted, isSpeaking ? SPEAKING_MS : LISTENING_MS));
-    this.target = Math.round(Math.min(this.wanted, this.target + STEP_MS));
-    return this.target;
+    const isLossy = now - this.lostAt < BLAME_MS;
+    if (isLossy && total.freezes > last.freezes) reserve.video += INCREASE_MS;
+    if (isLossy && total.concealed - last.concealed >= FADE_MS * SAMPLES_PER_MS) [reserve.audio, this.fadedAt] = [reserve.audio + INCREASE_MS, now];
+    const decrease = (causedAt: number): number => (now - causedAt > CALM_MS ? DECREASE * (now - last.now) : 0);
+    reserve.audio = Math.max(0, Math.min(reserve.audio - decrease(this.fadedAt), isSpeaking ? 0 : LISTENING_MS));
+    reserve.video = Math.max(0, Math.min(reserve.video - decrease(this.lostAt), MAX_LAG_MS));
+    return { ...reserve };
   }
 }

@@ -3,7 +3,7 @@
 import { REQUEST_ROUND_TRIPS, requestTimeout, rtt } from "../rtt.js";
 import { type Cancel, every } from "../timers.js";
 import { iceServersOf, relayIfBlocked, rtcConfiguration, withEarlyNomination } from "./ice.js";
-import { JitterBuffer } from "./jitter-buffer.js";
+import { Playout, withoutSync } from "./playout.js";
 import { edgeOf, end, offer, restart, update, withAudioNack, withFragment, withStereo, type Refusal, type Session, type StreamsResponse } from "./signalling.js";
 import { CHECK_MS, Silence } from "./silence.js";
 
@@ -54,7 +54,7 @@ export class Peer {
   /** The sum of the round trips that ICE has measured, in s. It changes with each new one. */
   private roundTrips = 0;
   private readonly stopChecks: Cancel;
-  private readonly jitterBuffer = new JitterBuffer();
+  private readonly playout = new Playout();
 
   /**
    * A viewer's session works while media arrives; a publisher's while anything does, because the edge reports several
@@ -133,7 +133,7 @@ export class Peer {
   private async setAnswer(answer: string): Promise<void> {
     const { connection } = this;
     // A silent or muted microphone then sends almost nothing (RFC 7587 §6.1).
-    const sdp = answer.replace(/useinbandfec=1/g, "$&;usedtx=1");
+    const sdp = withoutSync(answer).replace(/useinbandfec=1/g, "$&;usedtx=1");
     await connection.setRemoteDescription({ type: "answer", sdp: this.answer === null ? withEarlyNomination(connection, sdp) : sdp });
     this.answer = answer;
   }
@@ -189,10 +189,7 @@ export class Peer {
   private adjustBuffer(stats: RTCStatsReport): void {
     if (this.isPublishing()) publishing.add(this);
     else publishing.delete(this);
-    const ms = this.jitterBuffer.update(performance.now(), stats, publishing.size > 0);
-    // Chromium before 124 has only the second name.
-    const [name, value] = "jitterBufferTarget" in RTCRtpReceiver.prototype ? ["jitterBufferTarget", ms] : ["playoutDelayHint", ms / 1_000];
-    for (const receiver of this.connection.getReceivers()) if ((Reflect.get(receiver, name) ?? 0) !== value) Reflect.set(receiver, name, value);
+    this.playout.update(this.connection, stats, publishing.size > 0);
   }
 
   private async check(): Promise<void> {
