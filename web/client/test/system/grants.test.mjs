@@ -26,6 +26,8 @@ test("students and teachers may publish what the schema says", async () => {
       turnTo({ page: 2 }), stroke(2, "a", line), drawing("ms-li", { ...line, page: 2 }), stroke(2, "a", null),
       ask(poll), ask(null), divide({ rooms: [{ room: "math-1" }] }), seat("anna", { room: "math-1" }), divide(null),
     ];
+    await li.publish(ask(poll));
+    await within("the poll is open", () => classroom.pollOf(anna.state));
     for (const message of everybody("anna")) await anna.publish(message);
     for (const message of [...everybody("ms-li"), ...teacher]) await li.publish(message);
     for (const message of [...teacher.filter(({ key }) => key !== "hand/anna"), raiseHand("ms-li"), vote("ms-li", { poll: "p", option: 0 }), setStatus("ms-li", {})]) {
