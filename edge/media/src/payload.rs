@@ -7,7 +7,8 @@
 //! bytes    sample data, to the end
 //! ```
 //!
-//! The varints are QUIC's (RFC 9000 §16).
+//! The varints are QUIC's (RFC 9000 §16). [Repeated](Sample::repeated) samples are in temporal layer 1, since a viewer who has
+//! all others does not need them.
 
 use bytes::{BufMut, BytesMut};
 use longspan_proto::wire::{
@@ -94,7 +95,7 @@ impl Sample {
                 key: self.key,
                 discardable: self.discardable,
                 replay: false,
-                layer: 0,
+                layer: self.repeated.into(),
             },
             priority: match self.kind {
                 Kind::Audio => Priority::Realtime,
@@ -135,6 +136,7 @@ impl Sample {
             composition,
             key: frame.flags.key,
             discardable: frame.flags.discardable,
+            repeated: frame.flags.layer == 1,
             config: (config_len > 0).then(|| frame.payload.slice(at..end)),
             group_start: None,
             data: frame.payload.slice(end..),
@@ -218,12 +220,13 @@ mod tests {
             video: bool,
             key: bool,
             discardable: bool,
+            repeated: bool,
             config in proptest::option::of(proptest::collection::vec(any::<u8>(), 1..99)),
             data in proptest::collection::vec(any::<u8>(), 0..999),
         ) {
             let sample = Sample {
                 kind: if video { Kind::Video } else { Kind::Audio },
-                timestamp, composition, key, discardable,
+                timestamp, composition, key, discardable, repeated,
                 config: config.map(Bytes::from),
                 group_start: None,
                 data: data.into(),

@@ -59,6 +59,8 @@ pub struct Sample {
     pub key: bool,
     /// No other sample depends on it.
     pub discardable: bool,
+    /// It belongs to a copy of the frames since the previous key frame, which restores a still screen's image.
+    pub repeated: bool,
     /// The decoder config: an avcC, hvcC or av1C record, or an AudioSpecificConfig (AAC). Present in the
     /// first sample of each group, and in the first audio sample with another config.
     pub config: Option<Bytes>,
@@ -77,6 +79,7 @@ impl Sample {
             composition: 0,
             key: true,
             discardable: false,
+            repeated: false,
             config: None,
             group_start: None,
             data,

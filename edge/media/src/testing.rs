@@ -39,6 +39,7 @@ pub(crate) fn sample(kind: Kind, ms: u64, key: bool) -> Sample {
         composition: 0,
         key,
         discardable: false,
+        repeated: false,
         config: None,
         group_start: None,
         data: Bytes::new(),

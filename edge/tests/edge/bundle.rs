@@ -37,6 +37,22 @@ fn refused(answer: &Answer) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_user_of_the_room_may_connect_before_she_names_a_stream() {
+    let edge = Backbone::with(false, Limits::default()).await;
+    let body = json!({"sdp": offer(&["recvonly"]), "streams": []});
+    let anna = format!("?token={}", token("anna", json!({})));
+    for (path, status) in [("math".to_owned(), 401), (format!("art{anna}"), 403)] {
+        let answer = declare(&edge, "POST", &format!("/webrtc/{path}"), body.clone()).await;
+        assert_eq!(answer.status, status, "{}", answer.text());
+    }
+    let opened = declare(&edge, "POST", &format!("/webrtc/math{anna}"), body).await;
+    assert!(opened.text().contains("a=setup:active"));
+    let (session, body) = (opened.location(), json!({"streams": [watched(1, "0")]}));
+    let added = declare(&edge, "PUT", &format!("{session}{anna}"), body).await;
+    assert_eq!(refused(&added), json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn streams_are_added_refused_and_removed_one_by_one() {
     let edge = Backbone::with(false, Limits::default()).await;
     let listener = token("anna", json!({"canPublish": false}));

@@ -147,6 +147,7 @@ fn sample(ms: u64, key: bool) -> Sample {
         composition: 0,
         key,
         discardable: false,
+        repeated: false,
         config: key.then(config),
         group_start: None,
         data: vec![0; 100].into(),

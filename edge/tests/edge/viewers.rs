@@ -242,6 +242,7 @@ async fn flood(edge: Handle, (room, stream): (RoomName, Stream)) {
         composition: 0,
         key: true,
         discardable: false,
+        repeated: false,
         config: None,
         group_start: None,
         data: description.encode().unwrap(),

@@ -72,7 +72,7 @@ enum Admitted {
 }
 
 impl Server {
-    /// Opens a session. It fails with the first refusal unless at least one stream is added. Also returns the user.
+    /// Opens a session. It fails with the first refusal if all of its streams are refused. Also returns the user.
     pub fn open_bundle<'a>(
         &'a self,
         client: Client<'a>,
@@ -88,11 +88,12 @@ impl Server {
                 .flatten()
                 .next()
                 .map(|(user, _)| user.clone());
-            let Some(user) = user else {
-                let first = admitted.drain(..).find_map(Result::err);
-                return Err(first.unwrap_or(OpenError::Streams(
-                    "a new session needs a stream".to_owned(),
-                )));
+            let user = match user {
+                Some(user) => user,
+                None => match admitted.drain(..).find_map(Result::err) {
+                    Some(first) => return Err(first),
+                    None => self.admit_without_streams(client).await?,
+                },
             };
             let (opened, connection, _) = self.open(&user, offer, Direction::Both).await?;
             let bundle = self.bundle(&opened.name);
@@ -100,7 +101,7 @@ impl Server {
             let mut bundle = bundle.lock().await;
             bundle.room = Some(user.room.clone());
             let mut refusals = self.add(&mut bundle, wanted.iter().zip(admitted)).await;
-            if refusals.len() == wanted.len() {
+            if !wanted.is_empty() && refusals.len() == wanted.len() {
                 connection.close().await;
                 return Err(refusals.swap_remove(0).1);
             }
@@ -157,6 +158,17 @@ impl Server {
                 self.add(&mut bundle, new.into_iter().zip(admitted)).await,
             ))
         })
+    }
+
+    /// Such a session connects while its client finds out what it wants.
+    async fn admit_without_streams(&self, client: Client<'_>) -> Result<Access, OpenError> {
+        let credential = Credential {
+            protocol: WHEP,
+            ..client.credential
+        };
+        let action = Action::List(client.room.clone());
+        let permit = self.streams.rooms.authorize(credential, action).await?;
+        Ok(permit.access.clone())
     }
 
     async fn admit(

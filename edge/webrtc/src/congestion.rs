@@ -2,7 +2,8 @@
 //!
 //! The bandwidth estimate also falls with random packet loss, which retransmissions repair, and stands still for a client
 //! that sends no feedback. So video is paced and paused only after a queue or heavy loss has shown a bottleneck. The limit
-//! then falls to the bitrate that arrives, since the estimate errs tenfold during an overload. Only the estimate raises it.
+//! then falls to the bitrate that arrives, since the estimate errs tenfold during an overload. The estimate raises it
+//! again, and so does a higher bitrate that arrives without a queue.
 
 use std::{
     collections::VecDeque,
@@ -63,10 +64,6 @@ const UNRELIABLE_LOSS: f32 = 0.08;
 /// The time between such trials. Each one that fails costs about half a second of audio.
 const TRIAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A mobile network fades for a moment, and then carries what it did before. Only after this time below its
-/// [floor](Congestion::set_floor) does a link count as narrower. It is then probed every [`WINDOW`].
-const FADE: Duration = Duration::from_secs(2);
-
 /// The weight of a new measurement of packet loss.
 const LOSS_GAIN: f32 = 0.2;
 
@@ -81,6 +78,10 @@ pub(crate) struct Feedback {
     pub(crate) loss: f32,
     /// In bit/s.
     pub(crate) estimate: u64,
+    /// The bit/s that have just arrived; 0 if that is unknown.
+    pub(crate) arrived: u64,
+    /// Video piles up at the edge, and so not at the bottleneck.
+    pub(crate) is_backlogged: bool,
     /// It is from receiver reports, every 1 to 5 s: the client sends no transport-wide feedback. The estimate stands still.
     pub(crate) is_coarse: bool,
     /// All bytes so far.
@@ -97,9 +98,6 @@ pub(crate) struct Congestion {
     queue: Option<Queue>,
     limit: Option<Limit>,
     random_loss: f32,
-    floor: u64,
-    /// For how long less than that has arrived. It counts down once the limit is no lower.
-    faded: Duration,
     /// When a limit was last lifted because its queue had vanished.
     restored: Option<Instant>,
 }
@@ -115,10 +113,8 @@ struct Queue {
 #[derive(Debug, Clone, Copy)]
 struct Limit {
     bitrate: u64,
-    /// The estimate, which sets the pace of packets, is far from `bitrate`.
+    /// The estimate is far from `bitrate`.
     is_astray: bool,
-    /// A fade has just ended, and the estimate does not show that yet.
-    has_recovered: bool,
     /// No packet has been lost to this congestion.
     is_lossless: bool,
     congested: Instant,
@@ -139,15 +135,15 @@ impl Congestion {
         let is_stale = self.recent.back().is_some_and(|(_, last)| {
             (last.delay, last.measurements) == (delay, feedback.measurements)
         });
-        let elapsed = self
-            .recent
-            .back()
-            .map_or(Duration::ZERO, |(at, _)| now - *at);
         self.recent
             .retain(|(at, _)| now <= *at + WINDOW + WINDOW / 8);
         self.recent.push_back((now, feedback));
         if is_stale && loss < OVERLOAD {
             return;
+        }
+        // The window keeps a short queue for as long as video waits, so that one does not drain.
+        if let Some(queue) = self.queue.as_mut().filter(|_| feedback.is_backlogged) {
+            queue.level.1 = now;
         }
         let had_queue = self.queue.is_some();
         let queued = self.queued(now, delay, loss);
@@ -157,10 +153,11 @@ impl Congestion {
         };
         let is_lossless = loss < self.random_loss + LOSSLESS && !feedback.is_coarse;
         let is_harmless = is_lossless && self.limit.is_none() && self.is_queue_steady();
-        let is_congested =
-            loss >= OVERLOAD || (!is_harmless && queued.is_some_and(|queued| queued >= patience));
+        let is_congested = loss >= OVERLOAD
+            || feedback.is_backlogged
+            || (!is_harmless && queued.is_some_and(|queued| queued >= patience));
         if let Some(limit) = &mut self.limit {
-            limit.is_lossless &= is_lossless;
+            limit.is_lossless &= is_lossless && !feedback.is_backlogged;
             // A deep buffer also drains without loss, so this is tried seldom.
             let may_try = self.restored.is_none_or(|at| now >= at + TRIAL_INTERVAL);
             if limit.is_lossless && had_queue && queued.is_none() && may_try {
@@ -169,41 +166,33 @@ impl Congestion {
         }
         // A link is full only while it has a queue.
         let full_for = queued.filter(|_| loss < OVERLOAD).unwrap_or(WINDOW * 2);
-        if is_congested && let Some(arriving) = self.arriving(full_for) {
+        let arriving = match feedback.is_backlogged {
+            true => Some(feedback.arrived as f64),
+            false => self.arriving(full_for),
+        };
+        if is_congested && let Some(arriving) = arriving {
             let most = if loss >= OVERLOAD {
                 UNDERRATED
             } else {
                 BACKOFF
             };
             let bitrate = (estimate as f64).clamp(arriving * BACKOFF, arriving * most) as u64;
-            if arriving < self.floor as f64 {
-                // Receiver reports are too rare to tell a fade.
-                self.faded = FADE.min(self.faded + if feedback.is_coarse { FADE } else { elapsed });
-            }
-            // A queue cannot drain while much more is sent than arrives.
-            let is_overfilled = arriving * UNDERRATED < self.least() as f64;
-            if let Some(queue) = self.queue.as_mut().filter(|_| is_overfilled) {
-                queue.level.1 = now;
-            }
-            let bitrate = bitrate.max(self.least());
+            // A receiver report stands for seconds, but tells only of the time before it.
+            let reported = self.limit.filter(|_| is_stale && feedback.is_coarse);
             self.limit = Some(Limit {
                 bitrate,
                 is_astray: estimate > bitrate * 2,
-                has_recovered: false,
                 is_lossless: is_lossless && self.limit.is_none_or(|limit| limit.is_lossless),
-                congested: now,
+                congested: reported.map_or(now, |limit| limit.congested),
                 probed: self.limit.map_or(now - WINDOW, |limit| limit.probed),
                 withheld: now,
             });
         } else if let Some(limit) = &mut self.limit {
-            limit.has_recovered |= had_queue && queued.is_none() && estimate < self.floor;
-            let is_fresh =
-                limit.bitrate < self.floor && limit.probed >= limit.congested + WINDOW / 8;
-            if (is_fresh || now >= limit.congested + AFTERMATH) && !feedback.is_coarse {
+            if now >= limit.congested + AFTERMATH && !feedback.is_coarse {
                 limit.bitrate = limit.bitrate.max(estimate);
             }
-            if limit.bitrate >= self.floor {
-                self.faded = self.faded.saturating_sub(elapsed);
+            if queued.is_none() {
+                limit.bitrate = limit.bitrate.max(feedback.arrived);
             }
             limit.is_astray = estimate < limit.bitrate / 2 || estimate > limit.bitrate * 2;
         }
@@ -214,28 +203,9 @@ impl Congestion {
         }
     }
 
-    /// Sets the bit/s below which a brief [fade](FADE) does not lower the limit.
-    pub(crate) fn set_floor(&mut self, floor: u64) {
-        self.floor = floor;
-        let least = self.least();
-        if let Some(limit) = &mut self.limit {
-            limit.bitrate = limit.bitrate.max(least);
-        }
-    }
-
-    fn least(&self) -> u64 {
-        if self.faded < FADE { self.floor } else { 0 }
-    }
-
     /// The bit/s that may be sent. `None`: no bottleneck is known.
     pub(crate) fn limit(&self) -> Option<u64> {
         self.limit.map(|limit| limit.bitrate)
-    }
-
-    /// The estimate, at which packets are paced while there is a limit.
-    pub(crate) fn pace(&self) -> Option<u64> {
-        let (_, feedback) = self.limit.and(self.recent.back())?;
-        Some(feedback.estimate)
     }
 
     /// The packet loss that is not caused by what is sent, from 0 to 1.
@@ -261,13 +231,10 @@ impl Congestion {
         }
         let interval = if is_crowded {
             CROWDED_PROBE_INTERVAL
-        } else if limit.bitrate < self.floor {
-            WINDOW
         } else {
             PROBE_INTERVAL
         };
-        let probes = std::mem::take(&mut limit.has_recovered)
-            || (limit.is_astray && now >= limit.probed + WINDOW)
+        let probes = (limit.is_astray && now >= limit.probed + WINDOW)
             || (is_withholding
                 && !is_coarse
                 && now >= limit.probed.max(limit.congested) + interval);

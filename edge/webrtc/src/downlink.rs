@@ -23,7 +23,7 @@ const REVIEW: Duration = Duration::from_millis(200);
 /// The headers of 50 audio packets a second, in bit/s: IP, UDP, RTP and the tag of SRTP. Estimates count only payloads.
 const AUDIO_HEADERS: u64 = 27_000;
 
-/// From this many audio tracks on, their headers call for the [`Pacer`].
+/// From this many audio tracks on, they take much of a congested link.
 const MANY_SPEAKERS: usize = 4;
 
 /// The packet loss that probes cause beside many speakers. Copies of all their audio would displace the screen.
@@ -32,7 +32,7 @@ const PROBE_LOSS: f32 = 0.02;
 /// The pacer's lowest bit/s, at which a screen's key frames still arrive.
 const MIN_PACE: u64 = 50_000;
 
-/// Video up to this many bit/s in all costs little audio if it does not fit. So it continues through a fade, and resumes at once.
+/// Video up to this many bit/s in all is never paused. Where it does not fit, each group is sent for as long as it keeps up.
 const LIGHT_VIDEO: u64 = 300_000;
 
 /// See the [module](self).
@@ -87,29 +87,29 @@ impl Downlink {
             .clone()
             .filter_map(|demand| demand.ladder.layers().last());
         let smallest: u64 = smallest.map(|layer| layer.bitrate).sum();
-        let is_light = (1..=LIGHT_VIDEO).contains(&smallest) && !has_many;
-        let floor = audio_cost(copies) + smallest * 5 / 4;
-        self.congestion.set_floor(if is_light { floor } else { 0 });
+        let has_window = self.pacer.window.bitrate().is_some();
+        let is_light = (1..=LIGHT_VIDEO).contains(&smallest) && !has_many && has_window;
         let estimate = self.estimate.filter(|_| !self.loss_cause.is_random());
-        let available = self.congestion.limit().or(estimate).unwrap_or(u64::MAX / 2);
+        let available = limit.or(estimate).unwrap_or(u64::MAX / 2);
         let for_video = available.saturating_sub(audio_cost(copies));
-        // The limit errs by about a tenth.
-        let pace = limit.map(|limit| for_video.saturating_sub(limit / 10).max(MIN_PACE));
-        self.pacer.bitrate = pace.filter(|_| has_many);
-        let layers = allocate(for_video, limit.is_some(), &demands);
+        // With a window the pace may be higher than the link's, which shows whether more fits.
+        let pace = match (has_window, is_light) {
+            (false, _) => for_video,
+            (true, false) => for_video / 4 * 5,
+            (true, true) => for_video.max(smallest) / 4 * 5,
+        };
+        self.pacer.bitrate = limit.map(|_| pace.max(MIN_PACE));
+        let layers = allocate(for_video, limit.is_some() && !is_light, &demands);
         let allotted = demands
             .iter()
             .zip(&layers)
             .map(|(demand, layer)| demand.ladder.bitrate(*layer));
         let is_short = limit.is_some() && allotted.sum::<u64>() > for_video;
         for (player, layer) in self.players.values_mut().zip(&layers) {
-            player.allot(now, copies, *layer, self.congestion.pace());
+            player.allot(now, copies, *layer, limit.is_some());
             player.skips_discardable = is_short;
             if (is_light || limit.is_none()) && *layer != PAUSED {
                 player.resume();
-            }
-            if limit.is_some() {
-                player.pace(rtc);
             }
         }
 
@@ -117,7 +117,12 @@ impl Downlink {
         let is_withholding =
             is_short || copies < wanted_copies || demands.iter().zip(&layers).any(is_withheld);
         let loss = limit.is_none().then(|| self.congestion.random_loss());
-        self.loss_cause.review(now, loss, is_withholding);
+        let is_lowered = is_withholding || demands.iter().any(|it| it.current > it.best());
+        let was_random = self.loss_cause.is_random();
+        self.loss_cause.review(now, loss, is_lowered);
+        if self.loss_cause.is_random() && !was_random {
+            self.players.values_mut().for_each(Player::forget_failures);
+        }
         let is_playing = |(demand, layer): (&Demand, &usize)| {
             *layer != PAUSED && demand.ladder.bitrate(*layer) > 0
         };

@@ -103,6 +103,8 @@ pub struct RtcFrame {
     pub key: bool,
     /// No other frame depends on it.
     pub is_discardable: bool,
+    /// It belongs to a copy of the frames that have come since the previous key frame.
+    pub is_repeated: bool,
     /// When to present it, in µs. Continuous over all generations.
     pub time: u64,
     /// The same on this process's clock.
@@ -164,6 +166,9 @@ struct Layer {
     number: u64,
     /// The group and index of the next sample, unless some are missing.
     expected: Option<(u64, u64)>,
+    /// How many frames have come since the newest key frame, and since the one before if they are a copy of those.
+    since_key: u64,
+    original: Option<u64>,
     rate: Rate,
     discardable: Rate,
 }
@@ -242,6 +247,8 @@ impl Converter {
                     // No viewer takes it for the next frame of another layer.
                     number: self.begun << 32,
                     expected: None,
+                    since_key: 0,
+                    original: None,
                     rate: Rate::default(),
                     discardable: Rate::default(),
                 }
@@ -330,8 +337,17 @@ impl Converter {
             .layers
             .get_mut(at)
             .filter(|_| self.unencrypted.as_ref() != Some(&sample.data))?;
+        if sample.key {
+            let follows = layer.expected.is_some_and(|(last, _)| last + 1 >= group);
+            let count = std::mem::take(&mut layer.since_key);
+            layer.original = (follows && sample.repeated).then_some(count);
+        }
+        let original = layer.original.filter(|_| sample.repeated);
+        // A copy that is longer than its original shows that the end of that was lost.
+        let is_longer = original == Some(layer.since_key);
+        layer.since_key += 1;
         // Each group begins with a key frame, and frames build on the one before.
-        let is_next = index == 0 || layer.expected == Some((group, index));
+        let is_next = (index == 0 || layer.expected == Some((group, index))) && !is_longer;
         layer.expected = Some((group, index + 1));
         layer.number += if is_next { 1 } else { 2 };
         if let Some(record) = &sample.config {
@@ -354,6 +370,7 @@ impl Converter {
         let number = layer.number;
         Some(RtcFrame {
             is_vp8,
+            is_repeated: original.is_some(),
             ..self.frame(at, number, &sample, payloads, now)
         })
     }
@@ -387,6 +404,7 @@ impl Converter {
             generation: self.generation,
             key: sample.key,
             is_discardable: sample.discardable,
+            is_repeated: false,
             time,
             at: self.at(time, now),
             arrived: now,
@@ -406,5 +424,51 @@ impl Converter {
         let moved = Duration::from_micros(since.unsigned_abs());
         let earlier = epoch.checked_sub(moved).unwrap_or(epoch);
         if since < 0 { earlier } else { epoch + moved }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_counts_as_one_only_if_all_of_its_original_has_come() {
+        let mut converter = Converter::default();
+        let video = br#"{"kind": "video", "name": "video", "codec": "avc1", "width": 16, "height": 16, "config": ""}"#;
+        let catalog = [br#"{"version": 1, "tracks": ["#, &video[..], b"]}"].concat();
+        converter.begin(&Catalog::decode(&catalog).unwrap());
+        let mut last = 0;
+        // `r`: it is marked as a copy. `!`: a frame is missing before it.
+        let mut convert = |group, first: u64, repeated, count: u64| {
+            let frames = (0..count).map(|at| {
+                let sample = Sample {
+                    key: at == 0,
+                    repeated,
+                    ..black_frame(VideoCodec::H264, 0)
+                };
+                let index = first + at;
+                let event = TrackEvent::Sample {
+                    group,
+                    index,
+                    sample,
+                };
+                let frame = converter
+                    .convert(Kind::Video, event, Instant::now())
+                    .unwrap();
+                let step = frame.number - std::mem::replace(&mut last, frame.number);
+                match (step, frame.is_repeated) {
+                    (2, _) => '!',
+                    (_, true) => 'r',
+                    (_, false) => '.',
+                }
+            });
+            String::from_iter(frames)
+        };
+        assert_eq!(convert(0, 0, false, 3), "...");
+        assert_eq!(convert(1, 0, true, 3), "rrr");
+        assert_eq!(convert(1, 3, true, 3), "rrr", "within a group");
+        assert_eq!(convert(3, 0, true, 3), "...", "after a lost group");
+        assert_eq!(convert(4, 0, false, 2), "..");
+        assert_eq!(convert(5, 0, true, 4), "rr!r", "after a lost end");
     }
 }

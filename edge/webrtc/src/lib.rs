@@ -50,6 +50,7 @@ mod playable;
 mod player;
 mod receiver;
 mod recent;
+mod repetitions;
 mod routes;
 mod send_queue;
 mod sequences;
@@ -65,6 +66,7 @@ pub mod turn;
 mod video_order;
 mod whep;
 mod whip;
+mod window;
 mod worker;
 
 pub use self::{

@@ -37,11 +37,12 @@ impl LossCause {
             (Policer(until), _) if now < until => return,
             (Random(usual), Some(loss)) if loss > usual + GROWTH => Policer(now + PENALTY),
             (Random(_), Some(_)) => return,
-            (Testing(since, before), Some(loss)) if is_withholding && loss >= before / 2.0 => {
-                match now >= since + PERSISTENT {
-                    true => Random(loss.max(before)),
-                    false => Testing(since, loss.max(before)),
-                }
+            // The measurement scatters by half of its value, so only that at the end counts.
+            (Testing(since, before), Some(loss)) if is_withholding && now < since + PERSISTENT => {
+                Testing(since, loss.max(before))
+            }
+            (Testing(_, before), Some(loss)) if is_withholding && loss >= before / 2.0 => {
+                Random(loss.max(before))
             }
             (_, Some(loss)) if is_withholding => Testing(now, loss),
             _ => Unknown,

@@ -21,6 +21,8 @@ pub(crate) enum Notice {
     Playing,
     /// Its video is not sent.
     Paused,
+    /// Its video is a screen that has not changed, so no frame is sent.
+    Still,
     /// It has left the session.
     Ended,
 }
@@ -57,6 +59,7 @@ impl Notices {
             let state = match notice {
                 Notice::Playing => "playing",
                 Notice::Paused => "paused",
+                Notice::Still => "still",
                 Notice::Ended => "ended",
             };
             let message = format!(r#"{{"id":{id},"state":"{state}"}}"#);

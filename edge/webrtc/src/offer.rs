@@ -7,6 +7,7 @@ use str0m::{
     Candidate, IceCreds, Rtc, RtcConfig,
     bwe::Bitrate,
     change::{SdpAnswer, SdpOffer, SdpPendingOffer},
+    config::DtlsVersion,
     format::Codec,
     media::{MediaKind, Mid, Pt},
     rtp::{Extension, ExtensionMap, Ssrc},
@@ -171,7 +172,11 @@ pub(super) fn accept(
     candidates: &[Candidate],
     now: Instant,
 ) -> Result<(Rtc, Answer), OfferError> {
-    let parsed = parse(offer)?;
+    let parsed = match direction {
+        // The edge then is the DTLS client, whose first message follows its first STUN response.
+        Direction::Both => parse(&offer.replace("a=setup:actpass", "a=setup:passive")),
+        _ => parse(offer),
+    }?;
     // Requested audio is resent in RED.
     let resends_audio =
         direction == Direction::Both || (direction == Direction::Out && has_audio_repair(offer));
@@ -380,6 +385,9 @@ fn config(direction: Direction, credentials: IceCreds, resends_audio: bool) -> R
     config
         .codec_config()
         .add_h264(number.into(), Some(resent.into()), true, 0x64_0c1f);
+    if direction == Direction::Both {
+        config = config.set_dtls_version(DtlsVersion::Auto);
+    }
     match direction {
         Direction::In => config,
         _ => config.enable_bwe(Some(Bitrate::from(FIRST_ESTIMATE))),

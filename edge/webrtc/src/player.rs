@@ -16,6 +16,7 @@ use crate::{
     layer_choice::LayerChoice,
     offer::{Lines, reset_resends},
     pacer::Pacer,
+    repetitions::Repetitions,
     sequences::Sequences,
 };
 
@@ -36,6 +37,9 @@ const PAUSE_PACKETS: u8 = 2;
 const MAX_QUEUED: Duration = Duration::from_millis(700);
 /// The same for a screen, whose key frames can take longer than that.
 const MAX_QUEUED_SCREEN: Duration = Duration::from_secs(2);
+
+/// A camera's packets that have waited this long give way to its next key frame.
+const STALE: Duration = Duration::from_millis(1_500);
 
 /// A layer without a frame for this long has been stopped, in µs.
 pub(super) const SILENT: u64 = 700_000;
@@ -59,11 +63,12 @@ pub(super) struct Player {
     pauses: u8,
     position: Option<Position>,
     choice: LayerChoice,
-    /// The bit/s at which queued packets leave, while the connection is congested.
-    pace: Option<u64>,
+    is_congested: bool,
     /// Its layer fits only without the frames on which no other depends.
     pub(super) skips_discardable: bool,
     needs_key_frame: bool,
+    pub(super) repetitions: Repetitions,
+    is_still: bool,
 }
 
 /// What a viewer gets of a video.
@@ -87,6 +92,11 @@ struct Position {
 }
 
 impl Position {
+    fn precedes(self, frame: &RtcFrame) -> bool {
+        (self.layer, self.generation, self.next)
+            == (frame.layer, frame.generation, Some(frame.number))
+    }
+
     /// Where the viewer is after this frame. `None` if it cannot use it, or wants another layer.
     fn after(known: Option<Position>, frame: &RtcFrame, wanted: usize) -> Option<Position> {
         let next = Position {
@@ -100,8 +110,7 @@ impl Position {
         };
         if known.layer == frame.layer && known.generation == frame.generation {
             let is_sent = known.next.is_some_and(|next| frame.number < next);
-            let is_next = known.next == Some(frame.number);
-            return (!is_sent && (frame.key || is_next)).then_some(next);
+            return (!is_sent && (frame.key || known.precedes(frame))).then_some(next);
         }
         let is_new = frame.time + OLD >= known.time;
         let is_stopped = frame.time > known.time + SILENT;
@@ -144,9 +153,11 @@ impl Player {
             pauses: 0,
             position: None,
             choice: LayerChoice::of_viewer(),
-            pace: None,
+            is_congested: false,
             skips_discardable: false,
             needs_key_frame: false,
+            repetitions: Repetitions::default(),
+            is_still: false,
         }
     }
 
@@ -194,26 +205,23 @@ impl Player {
     }
 
     /// Takes its share of the budget: so many copies of audio packets, and the video layer that fits.
-    pub(super) fn allot(&mut self, now: Instant, copies: usize, layer: usize, pace: Option<u64>) {
-        (self.audio.copies, self.pace) = (copies, pace);
+    pub(super) fn allot(&mut self, now: Instant, copies: usize, layer: usize, is_congested: bool) {
+        (self.audio.copies, self.is_congested) = (copies, is_congested);
         if std::mem::take(&mut self.is_view_new) {
             self.choice.restart(layer);
         }
         self.choice.follow(now, layer);
     }
 
+    /// The next allotment applies at once: what seemed to be too much for the connection was not.
+    pub(super) fn forget_failures(&mut self) {
+        self.is_view_new = true;
+    }
+
     /// Ends a pause at once, with the smallest layer.
     pub(super) fn resume(&mut self) {
         if let Some(smallest) = self.ladder.layers().len().checked_sub(1) {
             self.choice.raise_to(smallest);
-        }
-    }
-
-    /// Paces its video, also the retransmissions that continue after it is paused.
-    pub(super) fn pace(&self, rtc: &mut Rtc) {
-        let mut api = rtc.direct_api();
-        if let Some(stream) = (self.lines.video).and_then(|it| api.stream_tx_by_mid(it.mid, None)) {
-            stream.set_unpaced(false);
         }
     }
 
@@ -236,6 +244,11 @@ impl Player {
     /// Whether a frame since the last call was unusable because an earlier one was not sent.
     pub(super) fn take_key_frame_need(&mut self) -> bool {
         std::mem::take(&mut self.needs_key_frame)
+    }
+
+    /// Whether the repetition of a still screen was left out since the last call.
+    pub(super) fn take_stillness(&mut self) -> bool {
+        std::mem::take(&mut self.is_still)
     }
 
     /// Notes a frame before the budget is divided. Returns whether it is the first of its kind after a pause.
@@ -273,29 +286,36 @@ impl Player {
             return;
         };
         let is_video = frame.kind == Kind::Video;
-        let mut time = frame.time;
+        let (mut time, mut payloads) = (frame.time, &frame.payloads[..]);
+        let empty;
         if is_video {
-            let queued = stream.queue_info().and_then(|queue| {
-                let waited = now.saturating_duration_since(queue.first_unsent()?);
-                let millis = self
-                    .pace
-                    .map(|pace| queue.byte_size() as u64 * 8_000 / pace.max(1));
-                Some(waited.max(Duration::from_millis(millis.unwrap_or(0))))
-            });
-            let Some(next) = self.advance(frame, queued.max(pacer.delay())) else {
+            let is_next = self.position.is_some_and(|it| it.precedes(frame));
+            if frame.key && !self.view.is_screen && pacer.delay(now) > Some(STALE) {
+                pacer.discard(line.mid);
+            }
+            let Some(next) = self.advance(frame, pacer.delay(now)) else {
                 // Retransmissions of that layer would delay the next one.
-                if self.has_left_layer() {
+                if self.has_left_layer() || self.layers().wanted == PAUSED {
+                    pacer.discard(line.mid);
                     reset_resends(stream);
                 }
                 return;
             };
             time = next;
-            stream.set_unpaced(self.pace.is_none() && frame.size() <= SMALL);
+            if self.repetitions.skips(now, frame, is_next) {
+                if !frame.key {
+                    return;
+                }
+                // Its sequence number shows the viewer whether the last packets were lost.
+                empty = [Arc::default()];
+                (payloads, self.is_still) = (&empty, true);
+            }
+            stream.set_unpaced(pacer.is_active() || frame.size() <= SMALL);
         }
         let offset = *(self.offset).get_or_insert(sequences.time(frame.at) - time as i64);
         let units = i128::from(time as i64 + offset) * i128::from(rate.get()) / 1_000_000;
         let units = units as u32;
-        for (count, payload) in (1..).zip(&frame.payloads) {
+        for (count, payload) in (1..).zip(payloads) {
             let number = sequences.next(line.mid);
             let red = line
                 .red
@@ -303,10 +323,13 @@ impl Player {
             let (pt, payload) = red.unwrap_or_else(|| (own, payload.clone()));
             let size = payload.len();
             let packet = RtpWrite::new(pt, number, units, frame.at, payload);
-            let is_last = count == frame.payloads.len();
-            let packet = packet.marker(is_video && is_last).nackable(is_video);
+            let is_last = count == payloads.len() && size > 0;
+            // str0m pads with packets that it can resend, and would never finish with empty ones.
+            let packet = packet
+                .marker(is_video && is_last)
+                .nackable(is_video && size > 0);
             match is_video && pacer.is_active() {
-                true => pacer.push(line.mid, packet, size),
+                true => pacer.push(now, line.mid, packet, size),
                 false => stream.write_rtp(packet),
             }
         }
@@ -351,9 +374,9 @@ impl Player {
         };
         let is_withheld = wanted == PAUSED
             || (self.sends_stills() && (!frame.key || queued.is_some()))
-            || (self.pace.is_some() && queued.is_some_and(|queued| queued > max_queued))
+            || (self.is_congested && queued.is_some_and(|queued| queued > max_queued))
             // On a congested connection a larger layer does not bridge the time until the wanted one's key frame.
-            || (self.pace.is_some() && self.ladder.bitrate(frame.layer) > self.ladder.bitrate(wanted) * 3 / 2);
+            || (self.is_congested && self.ladder.bitrate(frame.layer) > self.ladder.bitrate(wanted) * 3 / 2);
         if is_withheld {
             let position = self.position.as_mut();
             if let Some(position) = position.filter(|position| position.layer == frame.layer) {

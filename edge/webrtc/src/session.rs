@@ -29,7 +29,7 @@ use super::{
     downlink::Downlink,
     measurement::{Measured, Measurement},
     notices::{Notice, Notices, StreamId},
-    offer::{self, Answer, CONNECT_TIMEOUT, OfferError},
+    offer::{self, Answer, CONNECT_TIMEOUT, Line, OfferError},
     one_way_delay::OneWayDelay,
     outbox::Outbox,
     peer_terms::PeerEvent,
@@ -202,7 +202,8 @@ impl Session {
 
     pub(super) fn poll_timeout(&self) -> Instant {
         let absent_until = self.absent_until.unwrap_or(self.timeout);
-        self.timeout.min(absent_until)
+        let paced = self.downlink.pacer.poll_timeout().unwrap_or(self.timeout);
+        self.timeout.min(absent_until).min(paced)
     }
 
     pub(super) fn poll_request(&mut self) -> Option<Request> {
@@ -265,6 +266,7 @@ impl Session {
         for receiver in self.receivers.values_mut().filter(|_| self.has_connected) {
             receiver.request_key_frame(&mut self.rtc, now);
         }
+        self.downlink.pacer.release(&mut self.rtc, now);
         let soon = now + SOON;
         for _ in 0..MAX_TIMEOUTS {
             self.handle(Input::Timeout(now), now, outbox);
@@ -309,8 +311,10 @@ impl Session {
                 frame,
                 now,
             );
+            if player.take_stillness() {
+                self.notices.send(&mut self.rtc, id, Notice::Still);
+            }
         }
-        self.downlink.pacer.release(&mut self.rtc, now);
         // str0m takes new packets at a timeout.
         self.handle_timeout(now, outbox);
     }
@@ -529,13 +533,13 @@ impl Session {
             }
             Event::MediaData(data) => self.media(data, now),
             Event::KeyframeRequest(request) => {
-                let players = self.downlink.players.iter();
-                // A browser keeps asking while its video is paused.
-                let players = players.filter(|(_, player)| {
-                    player.lines().has(request.mid) && player.layers().wanted != PAUSED
-                });
-                self.requests
-                    .extend(players.map(|(id, _)| Request::KeyFrame(*id)));
+                for (id, player) in &mut self.downlink.players {
+                    // A browser keeps asking while its video is paused.
+                    if player.lines().has(request.mid) && player.layers().wanted != PAUSED {
+                        player.repetitions.key_frame_requested(now);
+                        self.requests.push_back(Request::KeyFrame(*id));
+                    }
+                }
             }
             Event::EgressBitrateEstimate(BweKind::Twcc { estimate, .. }) => {
                 self.downlink.estimate = Some(estimate.as_u64());
@@ -562,16 +566,27 @@ impl Session {
 
     fn raw_packet(&mut self, packet: RawPacket, now: Instant) {
         match packet {
-            RawPacket::RtpTx(header, _) => {
+            RawPacket::RtpTx(header, bytes) => {
                 if let Some(number) = header.ext_vals.transport_cc {
                     self.delay.sent(now, number);
+                    self.downlink.pacer.window.sent(now, number, bytes.len());
                 }
             }
-            RawPacket::RtcpRx(Rtcp::Twcc(feedback)) => self.delay.feedback(now, feedback),
+            RawPacket::RtcpRx(Rtcp::Twcc(feedback)) => {
+                let first = u64::from(feedback.base_seq).into();
+                let packets = feedback.clone().into_iter(now, first);
+                let packets = packets.map(|(number, _, at)| (*number as u16, at.is_some()));
+                self.delay.feedback(now, feedback);
+                if let Some(delay) = self.delay.get() {
+                    self.downlink.pacer.window.feedback(now, delay, packets);
+                }
+            }
             RawPacket::RtcpRx(Rtcp::Nack(nack)) => {
                 for player in self.downlink.players.values_mut() {
-                    let ssrcs = player.lines().audio.and_then(|line| line.ssrcs);
-                    if ssrcs.is_some_and(|(ssrc, _)| ssrc == nack.ssrc) {
+                    let ssrc = |line: Option<Line>| Some(line?.ssrcs?.0);
+                    if ssrc(player.lines().video) == Some(nack.ssrc) {
+                        player.repetitions.packets_requested();
+                    } else if ssrc(player.lines().audio) == Some(nack.ssrc) {
                         for entry in nack.reports.iter() {
                             player.audio_sender().request(entry.pid, entry.blp);
                         }
@@ -620,6 +635,8 @@ impl Session {
                     measurements: self.delay.count(),
                     loss,
                     estimate,
+                    arrived: self.downlink.pacer.window.bitrate().unwrap_or(0),
+                    is_backlogged: self.downlink.pacer.is_backlogged(now),
                     is_coarse: stats.rtt.is_none(),
                     sent: stats.peer_bytes_tx,
                 },

@@ -387,6 +387,7 @@ fn frames(
         layer,
         is_vp8: false,
         is_discardable: false,
+        is_repeated: false,
         generation: 1,
         key,
         time: millis * 1_000,
@@ -608,6 +609,17 @@ fn video_continues_while_the_client_uploads_or_its_packets_are_held_up_once() {
 }
 
 #[test]
+fn an_upload_does_not_stop_the_video_on_a_narrow_link() {
+    let mut class = Class::of(SMALL_CAMERA, 60);
+    class.link.bitrate = 350_000;
+    class.run(8);
+    class.link.held_up[1] = Duration::from_millis(350);
+    class.run(2);
+    let received = class.run(6);
+    assert!(received.video[0].0 >= 0.9, "{received:?}");
+}
+
+#[test]
 fn audio_survives_a_swinging_bitrate() {
     for source in [BROWSER, OBS] {
         let mut class = Class::of(source, 60);
@@ -639,12 +651,12 @@ fn small_video_continues_through_the_fades_of_a_mobile_network() {
 }
 
 #[test]
-fn small_video_gives_way_to_audio_on_a_link_that_stays_narrow_and_returns_soon() {
+fn small_video_takes_what_audio_leaves_of_a_narrow_link_and_recovers_soon() {
     let mut class = Class::of(SMALL_CAMERA, 60);
     class.link.bitrate = 150_000;
     class.run(6);
     let slow = class.run(30);
-    assert!(slow.audio >= 0.98 && slow.video[0].0 == 0.0, "{slow:?}");
+    assert!(slow.audio >= 0.98 && slow.video[0].0 >= 0.35, "{slow:?}");
     class.link.bitrate = 1_000_000;
     class.run(4);
     assert!(class.run(2).video[0].0 >= 0.9);
@@ -750,4 +762,58 @@ fn a_microphones_packets_wait_for_no_missing_one() {
         (0..20).for_each(|_| class.step());
         assert!(published.try_recv().is_ok(), "packet {packet}");
     }
+}
+
+impl Class {
+    /// Sends a group of two frames, and waits for a second. Returns how many frames the client got.
+    fn send_group(&mut self, number: u64, is_repeated: bool, last_loss: f64) -> u64 {
+        self.seen.clear();
+        for (index, loss) in [(0, 0.0), (1, last_loss)] {
+            let now = self.started + STEP * self.millis as u32;
+            let frame = RtcFrame {
+                number: number + index,
+                is_repeated,
+                time: self.millis * 1_000,
+                ..frames(SCREEN, 0, 0, Some(index == 0), now).remove(0)
+            };
+            self.link.loss = loss;
+            self.session.write(0, &frame, now, &mut self.outbox);
+            (0..20).for_each(|_| self.step());
+        }
+        self.link.loss = 0.0;
+        (0..1_000).for_each(|_| self.step());
+        self.seen.values().sum()
+    }
+
+    fn request_key_frame(&mut self) {
+        let (mid, mut api) = (
+            self.streams[0].1.video.unwrap().mid,
+            self.client.direct_api(),
+        );
+        let stream = api.stream_rx_by_mid(mid, None).unwrap();
+        stream.request_keyframe(media::KeyframeRequestKind::Pli);
+        (0..100).for_each(|_| self.step());
+    }
+}
+
+#[test]
+fn a_still_screen_is_repeated_only_for_a_viewer_who_may_lack_its_image() {
+    let mut class = Class::of((0, &[]), 20);
+    // It is new, and then has the image.
+    let groups = [0, 2, 4, 6].map(|number| class.send_group(number, true, 0.0));
+    assert_eq!(groups, [2, 0, 0, 0]);
+    assert_eq!(class.notices, [r#"{"id":0,"state":"still"}"#; 3]);
+    // A browser asks because nothing comes.
+    class.request_key_frame();
+    assert_eq!(class.send_group(8, true, 0.0), 0);
+    // It fails to decode the next slide.
+    assert_eq!(class.send_group(10, false, 0.0), 2);
+    class.request_key_frame();
+    assert_eq!(class.send_group(12, true, 0.0), 2);
+    // A frame was lost on the backbone.
+    assert_eq!(class.send_group(15, true, 0.0), 2);
+    // The last frame is lost on the last mile, which only the next packet reveals.
+    assert_eq!(class.send_group(17, false, 1.0), 1);
+    class.send_group(19, true, 0.0);
+    assert_eq!([21, 23].map(|it| class.send_group(it, true, 0.0)), [2, 0]);
 }

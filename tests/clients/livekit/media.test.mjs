@@ -10,12 +10,6 @@ import { World, json } from "./world.mjs";
 
 const both = (...identities) => identities.flatMap((identity) => [`${identity}/audio`, `${identity}/video`]);
 
-/** One machine runs all clients and the backbone. If they saturate it, edges see congestion and pause video. */
-const LIGHT_CAPTURE = {
-  videoCaptureDefaults: { resolution: { width: 320, height: 180, frameRate: 10 } },
-  audioCaptureDefaults: { echoCancellation: false, noiseSuppression: false, autoGainControl: false, voiceIsolation: false },
-};
-
 /** Decodes two seconds of both video and audio. */
 const decodes = (input) => promisify(execFile)("ffmpeg", ["-v", "error", "-i", input, "-t", "2", "-map", "0:v:0", "-map", "0:a:0", "-abort_on", "empty_output_stream", "-f", "null", "-"], { timeout: 50_000 });
 
@@ -29,7 +23,7 @@ test("media", async (t) => {
     await world.join(t, "two", shanghai, world.token("math", "two"), { single_peer_connection: false });
     const recording = JSON.parse(world.longspan("recording", "start", "math", "--tenant", "school", "-o", "json"));
     const page = await world.page(t);
-    await page.eval(`join(${json(hk)}, ${json(world.token("math", "web"))}, ${json(LIGHT_CAPTURE)})`);
+    await page.eval(`join(${json(hk)}, ${json(world.token("math", "web"))}, { videoCaptureDefaults: { resolution: { width: 320, height: 180 } } })`);
     await page.eval("room.localParticipant.enableCameraAndMicrophone()");
     const [, camera] = await world.python("one.publish()");
     await world.python('two.publish("VP8")');
@@ -52,7 +46,7 @@ test("media", async (t) => {
     await world.python(`one.me.unpublish_track(${json(camera)})`);
     await within("the camera is gone", () => page.eval('room.remoteParticipants.get("one").videoTrackPublications.size === 0'));
     await Promise.all([page.plays("one/audio"), world.plays("two", "one/audio")]);
-    await world.join(t, "late", hk, world.token("math", "late"), { auto_subscribe: false });
+    await world.join(t, "late", hk, world.token("math", "late"));
     await world.python("late.publish()");
     await Promise.all([page, ...["one", "two"].map((name) => ({ plays: world.plays.bind(world, name) }))].map((it) => it.plays(...both("late"))));
   });

@@ -85,7 +85,7 @@ export class World {
   /** Publishes like OBS without B-frames. */
   encoder(t, region, room, stream, identity) {
     const target = `${this.backbone.edge(region).rtmp}/live/${room}/${stream}?token=${this.token(room, identity)}`;
-    const options = "-v error -re -f lavfi -i testsrc2=size=320x180:rate=10 -f lavfi -i sine=sample_rate=48000 -c:v libx264 -preset ultrafast -b:v 60k -g 10 -pix_fmt yuv420p -c:a aac -f flv";
+    const options = "-v error -re -f lavfi -i testsrc2=size=320x180:rate=10 -f lavfi -i sine=sample_rate=48000 -c:v libx264 -preset ultrafast -g 10 -pix_fmt yuv420p -c:a aac -f flv";
     const ffmpeg = spawn("ffmpeg", [...options.split(" "), target], { stdio: "ignore" });
     t.after(() => ffmpeg.kill("SIGKILL"));
   }

@@ -30,6 +30,7 @@ pub fn run(data: &[u8]) {
             composition: 0,
             key: true,
             discardable: false,
+            repeated: false,
             config: config.take(),
             group_start: None,
             data: take(length),

@@ -202,6 +202,7 @@ impl FrameRepeater {
         let retimed = |((frame, moved), timestamp): ((&Sample, i64), u64)| Sample {
             timestamp,
             composition: (moved - earliest) * REPEAT_STEP as i64,
+            repeated: self.source == VideoSource::Screen,
             ..frame.clone()
         };
         frames.map(retimed).collect()

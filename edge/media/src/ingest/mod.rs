@@ -354,6 +354,7 @@ impl Ingest {
             composition,
             key,
             discardable: !key && !self.is_encrypted && config.is_discardable(&data),
+            repeated: false,
             config: None,
             group_start: None,
             data,

@@ -119,6 +119,7 @@ impl Renditions {
                     composition,
                     key: is_key,
                     discardable,
+                    repeated: false,
                     config: Some(known.config.clone()),
                     group_start: None,
                     data,

@@ -144,6 +144,7 @@ pub fn black_frame(codec: VideoCodec, timestamp: u64) -> Sample {
         composition: 0,
         key: true,
         discardable: false,
+        repeated: false,
         config: Some(config),
         group_start: None,
         data: data.into(),

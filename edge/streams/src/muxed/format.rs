@@ -109,6 +109,7 @@ impl Frame {
             composition: 0,
             key: true,
             discardable: false,
+            repeated: false,
             config: None,
             group_start: None,
             data: self

@@ -243,6 +243,7 @@ impl Pipe {
             composition: self.composition,
             key,
             discardable: false,
+            repeated: false,
             config: (self.output_config.clone()).filter(|_| is_first || group_start.is_some()),
             group_start,
             data,
