@@ -1,7 +1,7 @@
 // Builds dist/index.html (the classroom), check.html and dashboard.html: one file each with the style, the code and the map
-// inside, so that a node can embed it and serve it under any path. The output depends on nothing but the sources and
-// the locked packages: the same input gives the same bytes. Beside them dist/hls-VERSION.js, p2p.js and pdf.js, which the
-// classroom loads from an edge when it needs them.
+// inside, so that a node can embed it and serve it under any path. Only the classroom's main script is apart, in classroom.js.
+// Beside them dist/hls-VERSION.js, p2p.js and pdf.js, which the classroom loads from an edge when it needs them.
+// The output depends on nothing but the sources and the locked packages: the same input gives the same bytes.
 import { build } from "esbuild";
 import { geoEquirectangular, geoPath } from "d3-geo";
 import { feature } from "topojson-client";
@@ -45,24 +45,25 @@ async function hlsScript() {
   return { path: `/scripts/${file}`, integrity: hashOf(code) };
 }
 
-async function page(folder, file, define = {}) {
-  const bundled = async (entry, options) => {
-    const entryPoints = [new URL(`src/${folder}/${entry}`, here).pathname];
-    return (await build({ entryPoints, target: TARGET, minify: true, write: false, ...options })).outputFiles[0].text.trim();
-  };
-  const scriptOf = async (entry) => (await bundled(entry, {
-    bundle: true,
-    format: "iife",
-    charset: "utf8",
-    legalComments: "none",
-    define: { LAND_PATH: JSON.stringify(land()), ...define },
-  })).replaceAll("</script", "<\\/script");
-  const code = await scriptOf("main.ts");
-  const style = await bundled("style.css");
+async function bundled(entry, options) {
+  const entryPoints = [new URL(`src/${entry}`, here).pathname];
+  return (await build({ entryPoints, target: TARGET, minify: true, write: false, ...options })).outputFiles[0].text.trim();
+}
+
+const scriptOf = async (entry, define = {}) => (await bundled(entry, {
+  bundle: true,
+  format: "iife",
+  charset: "utf8",
+  legalComments: "none",
+  define: { LAND_PATH: JSON.stringify(land()), ...define },
+})).replaceAll("</script", "<\\/script");
+
+async function page(folder, file, code) {
+  const style = await bundled(`${folder}/style.css`);
   const html = await readFile(new URL(`src/${folder}/index.html`, here), "utf8");
   const tooOld = await readFile(new URL("src/shared/too-old.html", here), "utf8");
   const script = html.includes("<!--TOO-OLD-->") ? ifSupported(code) : code;
-  const head = html.includes("/*HEAD*/") ? await scriptOf("head.ts") : "";
+  const head = html.includes("/*HEAD*/") ? await scriptOf(`${folder}/head.ts`) : "";
   const text = html
     .replace("/*HEAD*/", () => head)
     .replace("<!--TOO-OLD-->", () => tooOld.trim())
@@ -74,13 +75,16 @@ async function page(folder, file, define = {}) {
 
 outputs.set("p2p.js", await p2pScript());
 outputs.set("pdf.js", await pdfScript());
-await page("classroom", "index.html", {
+outputs.set("classroom.js", await scriptOf("classroom/main.ts", {
   HLS_SCRIPT: JSON.stringify(await hlsScript()),
   P2P_SCRIPT: JSON.stringify({ path: "/scripts/p2p.js", integrity: hashOf(outputs.get("p2p.js")) }),
   PDF_SCRIPT: JSON.stringify({ path: "/scripts/pdf.js", integrity: hashOf(outputs.get("pdf.js")) }),
-});
-await page("check", "check.html");
-await page("dashboard", "dashboard.html");
+}));
+const version = createHash("sha256").update(outputs.get("classroom.js")).digest("hex").slice(0, 16);
+outputs.set("classroom.version", version);
+await page("classroom", "index.html", await scriptOf("classroom/load.ts", { MAIN_SCRIPT: JSON.stringify(`/scripts/classroom.js?v=${version}`) }));
+await page("check", "check.html", await scriptOf("check/main.ts"));
+await page("dashboard", "dashboard.html", await scriptOf("dashboard/main.ts"));
 
 await mkdir(dist, { recursive: true });
 // An edge that still embeds an earlier hls.js must not compile.

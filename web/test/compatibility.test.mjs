@@ -16,7 +16,7 @@ const HLS = `dist/${readdirSync(`${root}dist`).find((file) => file.startsWith("h
 const P2P = "dist/p2p.js";
 
 test("the sources use newer APIs only where they work without them", () => {
-  const entries = ["client/src/index.ts", "src/classroom/head.ts", "src/classroom/main.ts", "src/check/main.ts", "src/p2p/main.ts", "src/p2p/tracker-client.ts"];
+  const entries = ["client/src/index.ts", "src/classroom/head.ts", "src/classroom/load.ts", "src/classroom/main.ts", "src/check/main.ts", "src/p2p/main.ts", "src/p2p/tracker-client.ts"];
   assert.deepEqual(newInSources(root, entries), [
     "client/src/abort.ts: AbortSignal.reason",
     "client/src/abort.ts: AbortSignal.timeout",
@@ -43,7 +43,7 @@ test("the built scripts have no newer syntax", () => {
   // Chromium has had `?.` since version 80. esbuild lowers it until 91 for a bug with spread arguments.
   const oldest = { target: TARGET, supported: { "optional-chain": true } };
   const client = readdirSync(`${root}client/dist`, { recursive: true }).filter((file) => file.endsWith(".js")).map((file) => `client/dist/${file}`);
-  for (const file of [...PAGES, HLS, P2P, ...client]) {
+  for (const file of [...PAGES, "dist/classroom.js", HLS, P2P, ...client]) {
     const code = PAGES.includes(file) ? inline(file, "script").join("\n") : read(file);
     assert.ok(transformSync(code, oldest).code === transformSync(code).code, `${file} has syntax that esbuild would lower`);
     // esbuild turns such a literal into `new RegExp`, which throws when it runs.

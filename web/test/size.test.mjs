@@ -3,7 +3,12 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 
-test("the classroom page is below 150 KB compressed, for phones on slow links", () => {
-  const { length } = gzipSync(readFileSync(new URL("../dist/index.html", import.meta.url)));
-  assert.ok(length < 150_000, `${length} bytes`);
+const [page, script] = ["index.html", "classroom.js"].map((file) => gzipSync(readFileSync(new URL(`../dist/${file}`, import.meta.url))).length);
+
+test("the classroom page and its script are below 150 KB compressed, for phones on slow links", () => {
+  assert.ok(page + script < 150_000, `${page + script} bytes`);
+});
+
+test("the page alone fits TCP's first ten segments", () => {
+  assert.ok(page < 13_500, `${page} bytes`);
 });

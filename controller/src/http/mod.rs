@@ -90,6 +90,7 @@ use longspan_platform::{Services, enrolment};
 const DASHBOARD: &str = include_str!("../../../web/dist/dashboard.html");
 /// The page of a lesson, which edges serve too; here it also knows all rooms and links.
 const LESSON: &str = include_str!("../../../web/dist/index.html");
+const LESSON_SCRIPT: &str = include_str!("../../../web/dist/classroom.js");
 
 /// Shared by all handlers.
 #[derive(Clone)]
@@ -441,6 +442,7 @@ pub fn router(app: App) -> Router {
     .route("/", get(async || page(DASHBOARD)))
     .route("/index.html", get(async || page(DASHBOARD)))
     .route("/lesson", get(async || page(LESSON)))
+    .route("/scripts/classroom.js", get(lesson_script))
     .fallback(missing)
     .method_not_allowed_fallback(wrong_method)
     .with_state(app)
@@ -448,6 +450,14 @@ pub fn router(app: App) -> Router {
 
 fn page(html: &'static str) -> Response {
     ([(header::CACHE_CONTROL, "no-cache")], Html(html)).into_response()
+}
+
+async fn lesson_script() -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "text/javascript; charset=utf-8"),
+        (header::CACHE_CONTROL, "no-cache"),
+    ];
+    (headers, LESSON_SCRIPT).into_response()
 }
 
 async fn missing(uri: Uri) -> Failure {

@@ -1,7 +1,7 @@
 //! `/classroom/ROOM` and `/check/ROOM`: the pages, the same for every room; and the scripts that the classroom loads.
 
 use axum::{
-    extract::{Path, rejection::PathRejection},
+    extract::{Path, RawQuery, rejection::PathRejection},
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
 };
@@ -10,6 +10,17 @@ use longspan_http::gzip::SharedText;
 use longspan_proto::ids::Room;
 
 use super::error::{ApiError, Errors};
+
+static CLASSROOM_JS: File = File {
+    content: SharedText::new(Bytes::from_static(include_bytes!(
+        "../../../web/dist/classroom.js"
+    ))),
+    content_type: "text/javascript; charset=utf-8",
+    caching: "public, max-age=31536000, immutable",
+};
+
+/// The query with which the page requests that script.
+const CLASSROOM_QUERY: &str = concat!("v=", include_str!("../../../web/dist/classroom.version"));
 
 static HLS_JS: File = File {
     content: SharedText::new(Bytes::from_static(include_bytes!(
@@ -75,6 +86,25 @@ pub(super) async fn check(
     let Path(room) = path?;
     Room::new(&room)?;
     Ok(CHECK.answer(&request))
+}
+
+/// Get the classroom page's main script
+#[utoipa::path(get, path = "/scripts/classroom.js", operation_id = "get_classroom_js", tag = "pages", security(()),
+    params(("v" = String, Query, description = "The script's version, as this edge's page names it")),
+    responses((status = OK, description = "The script", body = String, content_type = "text/javascript"), Errors))]
+pub(super) async fn classroom_js(
+    RawQuery(query): RawQuery,
+    request: HeaderMap,
+) -> Result<Response, ApiError> {
+    if query.as_deref() != Some(CLASSROOM_QUERY) {
+        let message = "this edge has another version of the classroom; reload the page";
+        return Err(ApiError::new(
+            StatusCode::NOT_FOUND,
+            "not_found",
+            message.to_owned(),
+        ));
+    }
+    Ok(CLASSROOM_JS.answer(&request))
 }
 
 /// Get hls.js, which the classroom page loads

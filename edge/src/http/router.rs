@@ -123,6 +123,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(replay::file))
         .routes(routes!(page::classroom))
         .routes(routes!(page::check))
+        .routes(routes!(page::classroom_js))
         .routes(routes!(page::hls_js))
         .routes(routes!(page::p2p_js))
         .routes(routes!(page::pdf_js))

@@ -52,7 +52,13 @@ async fn http_errors_name_the_reason() {
     assert_eq!(preflight.status, 204);
     assert!(preflight.headers.contains("access-control-allow-methods"));
     let page = get(&backbone, "/classroom/math").await;
-    assert!(page.text().starts_with("<!doctype html>"));
+    let page = page.text();
+    assert!(page.starts_with("<!doctype html>"));
+    let script = page.split('"').find(|it| it.starts_with("/scripts/"));
+    let script = get(&backbone, script.unwrap()).await;
+    assert!(script.status == 200 && script.headers.contains("immutable"));
+    let outdated = get(&backbone, "/scripts/classroom.js?v=0").await;
+    assert!(outdated.status == 404 && !outdated.headers.contains("immutable"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

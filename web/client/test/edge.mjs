@@ -61,6 +61,7 @@ export class Edge {
       { stream: "teacher", origin: "edge-1", generation: "1.1", tracks: [{ name: "video", kind: "video", codec: "vp09.00.10.08" }], viewers: 0, path: null },
     ] };
     if (path === "/classroom/room") return answer.setHeader("content-type", "text/html").end((await readFile(PAGE, "utf8")).replace("<head>", () => `<head><script>${this.script}</script>`));
+    if (path === "/scripts/classroom.js") return answer.setHeader("content-type", "text/javascript; charset=utf-8").end(await readFile(new URL("classroom.js", PAGE)));
     if (path === "/edges") return json([{ id: "edge-1", region: "here", country: "", city: "", lat: 0, lon: 0, http: this.http, rtmp: "" }]);
     if (path === "/rooms/room") return json(room);
     if (path === "/rooms/room/events") {

@@ -59,6 +59,7 @@ export class RecordedEdge {
   async #answer({ pathname, search, searchParams }, answer) {
     const json = (value, status = 200) => answer.writeHead(status).end(JSON.stringify(value));
     if (pathname === "/classroom/math") return answer.setHeader("content-type", "text/html").end(await readFile(new URL("../../dist/index.html", import.meta.url)));
+    if (pathname === "/scripts/classroom.js") return answer.setHeader("content-type", "text/javascript; charset=utf-8").end(await readFile(new URL("../../dist/classroom.js", import.meta.url)));
     if (pathname === "/edges") return json([{ id: "edge-1", region: "here", country: "", city: "", lat: 0, lon: 0, http: this.http, rtmp: "" }]);
     if (pathname === "/recordings/math") {
       const all = [{ id: "r1", state: "ready", started_ms: START, ended_ms: START + LENGTH, url: `replay/${this.link}/` }];

@@ -30,10 +30,10 @@ export function audienceTransport({ via, members, isTeacher, cdn, hasP2p, prefer
   return prefersWebrtc ? "webrtc" : "mp4";
 }
 
-/** A page that arrives at this bit/s, in spite of TCP's slow start, leaves room for a camera's main video. */
+/** A script that arrives at this bit/s, in spite of TCP's slow start, leaves room for a camera's main video. */
 const FAST_LINK = 2_000_000;
 
-/** Whether the page's own download has not shown a fast link. */
+/** Whether the download of the page's script has not shown a fast link. A cached one shows nothing, and counts as fast. */
 export function seemsSlow(page: Pick<PerformanceResourceTiming, "encodedBodySize" | "responseStart" | "responseEnd"> | undefined): boolean {
   return page !== undefined && page.encodedBodySize > 0 && 8_000 * page.encodedBodySize < FAST_LINK * (page.responseEnd - page.responseStart);
 }

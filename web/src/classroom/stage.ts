@@ -245,7 +245,7 @@ export class Stage {
     const viewer = shown.viewer = watch({
       urls: this.urls, room: this.room, stream: tile.stream, into: picture, transports: this.transportsOf(tile), audioOnly: this.isAudioOnly,
       session: sessionOf(this.room), content: tile.isScreen ? "screen" : "camera",
-      startSmall: seemsSlow(performance.getEntriesByType("navigation")[0] as PerformanceNavigationTiming | undefined),
+      startSmall: seemsSlow(performance.getEntriesByName(byId<HTMLScriptElement>("main-script").src)[0] as PerformanceResourceTiming | undefined),
       hlsJs: () => loadHlsJs(this.urls),
       p2p: () => (this.hasP2p ? loadP2pScript(this.urls) : null),
       ...(userToken && { token: userToken }),

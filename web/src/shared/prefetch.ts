@@ -13,6 +13,9 @@ export function prefetch(urls: string[]): void {
   page.longspanPrefetched = new Map(urls.map((url) => [url, download(url).catch(() => null)]));
 }
 
+/** The body of a prefetched response, which stays for the other script. */
+export const peekPrefetched = async (url: string): Promise<unknown> => (await page.longspanPrefetched?.get(url))?.json();
+
 /** `fetch`, but the first call for a prefetched URL gets that response, unless it failed. */
 export async function fetchPrefetched(url: string, init: RequestInit): Promise<JsonResponse> {
   const prefetched = page.longspanPrefetched?.get(url);

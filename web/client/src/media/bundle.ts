@@ -1,6 +1,7 @@
 // The streams of one connection of a `SharedSession`: their transceivers, and the requests that declare them to the edge.
 
 import type { Link, Sections, StreamOptions } from "./edge-sessions.js";
+import { addReceiver } from "./negotiation.js";
 import type { Declaration, Notice, Peer } from "./peer.js";
 
 /** The transceivers of one stream. They are reused, so an offer grows only with the most streams at one time. */
@@ -46,13 +47,8 @@ class Binding implements Link, Sections {
     this.closed();
   }
 
-  /** All of a browser's video codecs would triple the offer. */
   private create(kind: string, init?: RTCRtpTransceiverInit): RTCRtpTransceiver {
-    const transceiver = this.connection.addTransceiver(kind, init);
-    const codecs = kind === "video" && this.stream.protocol === "whep" ? RTCRtpReceiver.getCapabilities(kind)?.codecs ?? [] : [];
-    const h264 = codecs.filter(({ mimeType, sdpFmtpLine }) => /h264/i.test(mimeType) && sdpFmtpLine?.includes("packetization-mode=1"));
-    if (h264.length > 0) transceiver.setCodecPreferences?.([...h264, ...codecs.filter(({ mimeType }) => /vp8|rtx/i.test(mimeType))]);
-    return transceiver;
+    return this.stream.protocol === "whep" ? addReceiver(this.connection, kind) : this.connection.addTransceiver(kind, init);
   }
 }
 
@@ -85,7 +81,11 @@ export class Bundle implements Declaration {
   private declared = "";
   private isUpdating = false;
 
-  constructor(private readonly peer: Peer, private readonly events: BundleEvents) {}
+  constructor(private readonly peer: Peer, private readonly events: BundleEvents) {
+    // Those of an early offer.
+    const offered = [...peer.connection.getTransceivers()];
+    while (offered.length > 0) this.spare.push({ protocol: "whep", transceivers: offered.splice(0, 2) });
+  }
 
   has(stream: StreamOptions): boolean { return this.inUse.has(stream); }
 
@@ -127,6 +127,7 @@ export class Bundle implements Declaration {
   notice({ id, state }: Notice): void {
     const binding = this.bindings.find((binding) => binding.id === id && !binding.isClosed);
     if (!binding) return;
+    if (state === "still") return binding.stream.still?.();
     if (state !== "ended") {
       if (state === "paused") this.paused.add(id);
       else this.paused.delete(id);

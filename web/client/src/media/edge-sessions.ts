@@ -3,6 +3,7 @@
 import { listen } from "../abort.js";
 import { rtt } from "../rtt.js";
 import { Alarm, type Cancel, every } from "../timers.js";
+import type { TakeEarlySession } from "./early-offer.js";
 import { takesUsers } from "./edge-list.js";
 import { Sessions, type Failure, type Input, type SessionsPhase } from "./sessions.js";
 import { type Declaration, Peer } from "./peer.js";
@@ -41,6 +42,8 @@ export interface StreamOptions extends Events<Link> {
   prepare(sections: Sections): void;
   /** The edge has paused the video for lack of bandwidth, or resumed it. */
   paused?(isPaused: boolean): void;
+  /** The edge has left out a frame, because the screen has not changed. */
+  still?(): void;
 }
 
 /** Brings a stream to or from an edge: a session of its own, or a shared one. */
@@ -59,6 +62,7 @@ export interface EdgeSessionsOptions extends Events<Peer> {
   isPublishing(): boolean;
   /** Adds what a new session sends or receives. */
   declare(peer: Peer): Declaration;
+  early?: TakeEarlySession | undefined;
 }
 
 /** How often the edge in use is asked whether it still takes users. */
@@ -93,6 +97,7 @@ export class EdgeSessions implements Carrier {
         if (protocol === "whip") return {};
         return {
           notice: ({ state }) => {
+            if (state === "still") return options.still?.();
             if (state === "paused") paused.add(peer);
             else paused.delete(peer);
             if (peer === sessions.current) options.paused?.(paused.has(peer));
@@ -154,7 +159,7 @@ export class EdgeSessions implements Carrier {
   }
 
   private async open(session: number, edge: string): Promise<void> {
-    const { token, url, isPublishing, declare } = this.options;
+    const { token, url, isPublishing, declare, early } = this.options;
     const report = (input: Input) => queueMicrotask(() => this.handle(input));
     const failed = (code: string, message: string) => report({ on: "ended", session, failure: { status: 0, code, message } });
     let peer: Peer;
@@ -167,7 +172,7 @@ export class EdgeSessions implements Carrier {
         silent: () => report({ on: "silent", session }),
         restarted: (done) => report({ on: "restarted", session, done }),
         ended: (failure) => report({ on: "ended", session, failure }),
-      }, isPublishing, declare);
+      }, isPublishing, declare, early?.(url(edge)));
     } catch (error) {
       return failed("unsupported", `WebRTC setup failed in this browser: ${(error as Error).message}`);
     }

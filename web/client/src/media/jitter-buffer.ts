@@ -35,7 +35,7 @@ export class JitterBuffer {
       total.freezes += report.freezeCount ?? 0;
       total.concealed += (report.concealedSamples ?? 0) - (report.silentConcealedSamples ?? 0);
     }
-    const [last, { reserve }] = [this.last ?? total, this];
+    const [last, reserve] = [this.last ?? total, this.reserve];
     this.last = total;
     if (total.requests > last.requests) this.lostAt = now;
     const isLossy = now - this.lostAt < BLAME_MS;

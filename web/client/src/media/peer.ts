@@ -2,9 +2,11 @@
 
 import { REQUEST_ROUND_TRIPS, requestTimeout, rtt } from "../rtt.js";
 import { type Cancel, every } from "../timers.js";
-import { iceServersOf, relayIfBlocked, rtcConfiguration, withEarlyNomination } from "./ice.js";
-import { Playout, withoutSync } from "./playout.js";
-import { edgeOf, end, offer, restart, update, withAudioNack, withFragment, withStereo, type Refusal, type Session, type StreamsResponse } from "./signalling.js";
+import type { EarlySession } from "./early-offer.js";
+import { iceServersOf, relayIfBlocked, rtcConfiguration } from "./ice.js";
+import { createOffer, openNotices, setAnswer } from "./negotiation.js";
+import { Playout } from "./playout.js";
+import { edgeOf, end, offer, restart, update, withFragment, type Refusal, type Session, type StreamsResponse } from "./signalling.js";
 import { CHECK_MS, Silence } from "./silence.js";
 
 /** Time limit for the answer to an offer. */
@@ -21,7 +23,7 @@ export interface PeerEvents {
 }
 
 /** What the edge says about a stream, on the data channel. */
-export interface Notice { id: number; state: "playing" | "paused" | "ended" }
+export interface Notice { id: number; state: "playing" | "paused" | "still" | "ended" }
 
 /** What a session carries. Only a session for many streams lists them. */
 export interface Declaration {
@@ -51,6 +53,8 @@ export class Peer {
   private token: string | undefined;
   private readonly silence = new Silence(rtt);
   private isFlowing = false;
+  /** The notices that have come in place of a frame. */
+  private stills = 0;
   /** The sum of the round trips that ICE has measured, in s. It changes with each new one. */
   private roundTrips = 0;
   private readonly stopChecks: Cancel;
@@ -60,10 +64,10 @@ export class Peer {
    * A viewer's session works while media arrives; a publisher's while anything does, because the edge reports several
    * times a second on what it receives. `declare` adds what is sent or received.
    */
-  constructor(private readonly events: PeerEvents, private readonly isPublishing: () => boolean, declare: (peer: Peer) => Declaration) {
-    const connection = this.connection = new RTCPeerConnection(rtcConfiguration());
+  constructor(private readonly events: PeerEvents, private readonly isPublishing: () => boolean, declare: (peer: Peer) => Declaration, private readonly early?: EarlySession) {
+    const connection = this.connection = early?.connection ?? new RTCPeerConnection(rtcConfiguration());
     this.declaration = declare(this);
-    if (this.declaration.notice) connection.createDataChannel("longspan").onmessage = ({ data }) => this.declaration.notice?.(JSON.parse(data));
+    if (this.declaration.notice) (early?.notices ?? openNotices(connection)).onmessage = ({ data }) => this.notice(JSON.parse(data));
     connection.ontrack = ({ track }) => this.received.addTrack(track);
     connection.oniceconnectionstatechange = () => { if (connection.iceConnectionState === "connected") events.reached(); };
     connection.onconnectionstatechange = () => {
@@ -80,6 +84,7 @@ export class Peer {
     this.token = token;
     const { connection } = this;
     try {
+      if (this.early) return await this.takeOver(this.early);
       const sdp = await this.createOffer({});
       const streams = this.declaration.streams?.();
       const began = performance.now();
@@ -95,6 +100,30 @@ export class Peer {
     } catch (error) {
       this.end({ status: 0, code: "failed", message: (error as Error).message });
     }
+  }
+
+  /** Adds the streams to a session that is already connecting. */
+  private async takeOver({ connection, opened }: EarlySession): Promise<void> {
+    const result = await opened;
+    if (!("session" in result)) return this.end(result);
+    const { session, answer, answerMs } = result;
+    if (this.stop.signal.aborted) return end(fetch, session, this.token);
+    [this.session, this.answer] = [session, answer];
+    rtt.sample(answerMs, REQUEST_ROUND_TRIPS);
+    this.events.answered();
+    for (const type of ["iceconnectionstatechange", "connectionstatechange"]) connection.dispatchEvent(new Event(type));
+    const sdp = connection.getTransceivers().some(({ mid }) => mid === null) ? await this.createOffer({}) : undefined;
+    const streams = this.declaration.streams?.() ?? [];
+    const response = await update(fetch, session, { sdp, streams }, this.token, requestTimeout(ANSWER_MS));
+    // The next offer gets the reason.
+    if (!response || response.refused.length === streams.length) throw new Error("the edge accepted none of the streams");
+    await this.accept(response);
+    relayIfBlocked(connection, iceServersOf(session.links), answerMs, () => void this.restart());
+  }
+
+  private notice(notice: Notice): void {
+    if (notice.state === "still") this.stills++;
+    this.declaration.notice?.(notice);
   }
 
   /** Sends the list of streams if `decide` finds it changed, with a new offer if that is needed. */
@@ -131,10 +160,7 @@ export class Peer {
   }
 
   private async setAnswer(answer: string): Promise<void> {
-    const { connection } = this;
-    // A silent or muted microphone then sends almost nothing (RFC 7587 §6.1).
-    const sdp = withoutSync(answer).replace(/useinbandfec=1/g, "$&;usedtx=1");
-    await connection.setRemoteDescription({ type: "answer", sdp: this.answer === null ? withEarlyNomination(connection, sdp) : sdp });
+    await setAnswer(this.connection, answer);
     this.answer = answer;
   }
 
@@ -170,11 +196,7 @@ export class Peer {
     this.connection.close();
   }
 
-  private async createOffer(options: RTCOfferOptions): Promise<string> {
-    const { sdp = "" } = await this.connection.createOffer(options);
-    await this.connection.setLocalDescription({ type: "offer", sdp: withAudioNack(this.declaration.notice ? withStereo(sdp) : sdp) });
-    return this.connection.localDescription!.sdp;
-  }
+  private createOffer(options: RTCOfferOptions): Promise<string> { return createOffer(this.connection, this.declaration.notice !== undefined, options); }
 
   private end(failure: Refusal): void {
     if (!this.stop.signal.aborted) this.events.ended(failure);
@@ -194,7 +216,7 @@ export class Peer {
 
   private async check(): Promise<void> {
     if (this.connection.connectionState === "new" || this.connection.connectionState === "connecting") return;
-    const received = { continuous: 0, video: 0 };
+    const received = { continuous: 0, video: this.stills };
     let pair: RTCIceCandidatePairStats | undefined;
     const counted = this.isPublishing() ? "candidate-pair" : "inbound-rtp";
     this.stats = await this.connection.getStats();

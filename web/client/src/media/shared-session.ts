@@ -4,6 +4,7 @@
 
 import { after } from "../timers.js";
 import { Bundle } from "./bundle.js";
+import type { TakeEarlySession } from "./early-offer.js";
 import { type Carrier, EdgeSessions, type StreamOptions, type Token } from "./edge-sessions.js";
 import type { Peer } from "./peer.js";
 import type { Failure, SessionsPhase } from "./sessions.js";
@@ -13,6 +14,8 @@ export interface SharedSessionOptions {
   room: string;
   /** The user's JWT, or a function that returns one. It must allow every stream. */
   token?: Token;
+  /** @internal */
+  early?: TakeEarlySession | undefined;
 }
 
 /** Changes of the views within this time make one request. */
@@ -92,9 +95,9 @@ export class SharedSession {
   }
 
   private connect(): EdgeSessions {
-    const { room, token } = this.options;
+    const { room, token, early } = this.options;
     const sessions: EdgeSessions = new EdgeSessions({
-      token,
+      token, early,
       url: (edge) => endpoint(edge, "webrtc", room),
       isPublishing: () => this.wanted().some(({ protocol }) => protocol === "whip"),
       declare: (peer) => {
