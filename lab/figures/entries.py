@@ -51,8 +51,8 @@ def bench(arguments: str, *figures: str) -> Case:
 def calls(*profiles: str) -> dict[str, Case]:
     return {
         f"{profile} {server}": Case(
-            f"dev/last-mile --server {server} --via webrtc --seconds 16 --json {profile}",
-            ["heard", "frozen", "delay"],
+            f"dev/last-mile --server {server} --via webrtc --talk --seconds 16 --json {profile}",
+            ["heard", "frozen", "delay", "reply.heard", "reply.delay"],
         )
         for profile in profiles
         for server in ("longspan", "direct")

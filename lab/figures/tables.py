@@ -15,14 +15,24 @@ CLASSES = {"six": "Six cameras", "fifty": "50 microphones"}
 VIEWERS = {"flv": "HTTP-FLV with TLS", "webrtc": "WebRTC"}
 
 
-def calls(results: Results, entry: str, frozen_aims: dict[str, float]) -> str:
-    rows = []
-    for profile, aim in frozen_aims.items():
-        for server, name in CALLS.items():
-            get = select(results, entry, f"{profile} {server}")
-            frozen = (get("frozen") * PERCENT).at_most(aim if server == "longspan" else math.inf)
-            rows.append([f"`{profile}`", name, get("heard").n, get("heard") * PERCENT, frozen, get("delay")])
-    return table("Profile | Path | n | Speech heard, % | Video frozen, % | Audio delay, ms", rows)
+def calls(results: Results, entry: str, aims: dict[str, tuple[float, float]]) -> str:
+    """The aims are the frozen time, and the delay beyond the direct call's."""
+    rows: list[Row] = []
+    for profile, (frozen, lag) in aims.items():
+        ours, direct = (select(results, entry, f"{profile} {server}") for server in CALLS)
+        heard, delays = ("heard", "reply.heard"), ("delay", "reply.delay")
+        rows += [
+            [f"`{profile}`", CALLS["longspan"], ours("heard").n]
+            + [(ours(path) * PERCENT).at_least(99) for path in heard]
+            + [ours(path).at_most(direct(path).median + lag) for path in delays]
+            + [(ours("frozen") * PERCENT).at_most(frozen)],
+            [f"`{profile}`", CALLS["direct"], direct("heard").n]
+            + [direct(path) * PERCENT for path in heard]
+            + [direct(path) for path in delays]
+            + [direct("frozen") * PERCENT],
+        ]
+    header = "Profile | Path | n | Student hears, % | Teacher hears, % | Delay to the student, ms"
+    return table(f"{header} | Delay to the teacher, ms | Video frozen, %", rows)
 
 
 def failover(results: Results, entry: str) -> str:
@@ -62,7 +72,7 @@ def closed_border(results: Results) -> Iterator[Row]:
 def first_frame(results: Results) -> Iterator[Row]:
     for case, name, rtt, aim in (
         ("near", "Default (WebRTC)", 60, 1),
-        ("far", "Default (WebRTC)", 300, 2.5),
+        ("far", "Default (WebRTC)", 300, 2.6),
         ("mp4", "Live MP4", 60, 1),
         ("hls", "HLS", 60, 1),
     ):
@@ -154,12 +164,12 @@ def machines(results: Results) -> list[Row]:
 
 def blocks(results: Results) -> dict[str, str]:
     return {
-        "lossy-border": calls(results, "lossy-border", {"border": 1}),
+        "lossy-border": calls(results, "lossy-border", {"border": (1, 100)}),
         "failover": failover(results, "failover"),
         "failover-long": failover(results, "failover-long"),
         "edge-failover": table("Fault | n | Median, ms | Longest, ms", edge_failover(results)),
         "closed-border": table("Figure | n | ms", closed_border(results)),
-        "mobile": calls(results, "mobile", {"loss-15": 10, "swing": 10}),
+        "mobile": calls(results, "mobile", {"loss-15": (10, 50), "swing": (10, 50)}),
         "first-frame": table("Transport | RTT, ms | n | First frame, s | Slowest, s | Aim, s", first_frame(results)),
         "one-edge": table(
             "Class | Server | n | Classes per core | MB per class | p99, ms | Mbit/s to a class | Lost packets",

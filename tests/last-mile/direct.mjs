@@ -14,10 +14,9 @@ const PAGE = `<!doctype html><video class="front" autoplay width="320"></video><
     await Promise.all([connection.setLocalDescription(), gathered]);
     return JSON.stringify(connection.localDescription);
   }
-  async function offer() {
+  async function capture() {
     const media = await navigator.mediaDevices.getUserMedia({ audio: true, video: true });
     for (const track of media.getTracks()) connection.addTrack(track, media);
-    return describe();
   }
 </script>`;
 
@@ -32,8 +31,9 @@ export async function start({ cert, key }, undo) {
     setBorder: setDirectBorder,
     prepare() {},
     publish(page) { teacher = page; },
-    async listen(student) {
-      const answer = await student.eval(`connection.setRemoteDescription(${await teacher.eval("offer()")}).then(describe)`);
+    async listen(student, talks) {
+      if (talks) await student.eval("capture()");
+      const answer = await student.eval(`connection.setRemoteDescription(${await teacher.eval("capture().then(describe)")}).then(describe)`);
       await teacher.eval(`connection.setRemoteDescription(${answer})`);
     },
   };
