@@ -50,7 +50,7 @@ impl Pacer {
         self.room() == 0 && self.delay(now) >= Some(BACKLOG)
     }
 
-    /// Drops the packets of a video that no longer fits.
+    /// Drops the packets of a video that has ended, or no longer fits.
     pub(crate) fn discard(&mut self, mid: Mid) {
         self.queue.retain(|(own, ..)| *own != mid);
         self.bytes = self.queue.iter().map(|(_, _, size, _)| size).sum();

@@ -174,7 +174,10 @@ impl Session {
 
     /// Ends a stream, and tells the client.
     pub(super) fn remove(&mut self, id: StreamId, now: Instant, outbox: &mut Outbox) {
-        self.downlink.players.remove(&id);
+        let player = self.downlink.players.remove(&id);
+        if let Some(line) = player.and_then(|player| player.lines().video) {
+            self.downlink.pacer.discard(line.mid);
+        }
         self.layers.remove(&id);
         self.receivers.remove(&id);
         self.notices.send(&mut self.rtc, id, Notice::Ended);

@@ -126,8 +126,8 @@ export class Bundle implements Declaration {
 
   notice({ id, state }: Notice): void {
     const binding = this.bindings.find((binding) => binding.id === id && !binding.isClosed);
-    if (!binding) return;
-    if (state === "still") return binding.stream.still?.();
+    if (state === "still") binding?.stream.still?.();
+    if (!binding || state === "still") return;
     if (state !== "ended") {
       if (state === "paused") this.paused.add(id);
       else this.paused.delete(id);

@@ -19,7 +19,7 @@ export function addReceiver(connection: RTCPeerConnection, kind: string): RTCRtp
 export async function createOffer(connection: RTCPeerConnection, mayWatch: boolean, options: RTCOfferOptions = {}): Promise<string> {
   const { sdp = "" } = await connection.createOffer(options);
   await connection.setLocalDescription({ type: "offer", sdp: withAudioNack(mayWatch ? withStereo(sdp) : sdp) });
-  return connection.localDescription!.sdp;
+  return connection.localDescription?.sdp ?? "";
 }
 
 export function setAnswer(connection: RTCPeerConnection, answer: string): Promise<void> {

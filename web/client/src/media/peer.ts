@@ -82,9 +82,9 @@ export class Peer {
   /** Offers the session to an edge. Candidates need not be sent: the edge has a public address, and learns ours from the checks. */
   async open(url: string, token: string | undefined): Promise<void> {
     this.token = token;
-    const { connection } = this;
+    const { connection, early } = this;
     try {
-      if (this.early) return await this.takeOver(this.early);
+      if (early) return await this.inTurn(() => this.takeOver(early));
       const sdp = await this.createOffer({});
       const streams = this.declaration.streams?.();
       const began = performance.now();
@@ -116,7 +116,7 @@ export class Peer {
     const streams = this.declaration.streams?.() ?? [];
     const response = await update(fetch, session, { sdp, streams }, this.token, requestTimeout(ANSWER_MS));
     // The next offer gets the reason.
-    if (!response || response.refused.length === streams.length) throw new Error("the edge accepted none of the streams");
+    if (!response || response.refused.length >= Math.max(1, streams.length)) throw new Error("the edge accepted none of the streams");
     await this.accept(response);
     relayIfBlocked(connection, iceServersOf(session.links), answerMs, () => void this.restart());
   }
