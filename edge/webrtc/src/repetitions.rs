@@ -17,7 +17,7 @@ pub(crate) struct Repetitions {
     /// What the viewer has requested since the last key frame: packets, and a key frame.
     has_lost_packets: bool,
     has_requested: bool,
-    /// It has certainly failed to decode a frame.
+    /// It certainly lacks the image.
     has_failed: bool,
     is_skipping: bool,
 }
@@ -27,6 +27,10 @@ impl Repetitions {
         self.has_lost_packets = true;
         // It is too late to send them again.
         self.has_failed |= self.is_skipping;
+    }
+
+    pub(crate) fn image_requested(&mut self) {
+        self.has_failed = true;
     }
 
     pub(crate) fn key_frame_requested(&mut self, now: Instant) {

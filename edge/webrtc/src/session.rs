@@ -556,6 +556,13 @@ impl Session {
                 Some(peer) => peer.channels.open(channel, &label),
                 None => self.notices.open(&mut self.rtc, channel, &label),
             },
+            Event::ChannelData(message) if self.peer.is_none() => {
+                let text = str::from_utf8(&message.data).ok();
+                let id = text.and_then(|text| text.parse().ok());
+                if let Some(player) = id.and_then(|id| self.downlink.players.get_mut(&id)) {
+                    player.repetitions.image_requested();
+                }
+            }
             Event::ChannelData(message) => {
                 let peer = self.peer.as_mut();
                 if let Some(is_reliable) = peer.and_then(|it| it.channels.received(message.id)) {

@@ -124,10 +124,11 @@ export class Bundle implements Declaration {
     if (this.phase === "current") for (const stream of this.hand("")) this.events.added(stream);
   }
 
+  hasImage(id: number): boolean | undefined { return this.bindings.find((binding) => binding.id === id && !binding.isClosed)?.stream.still?.(); }
+
   notice({ id, state }: Notice): void {
     const binding = this.bindings.find((binding) => binding.id === id && !binding.isClosed);
-    if (state === "still") binding?.stream.still?.();
-    if (!binding || state === "still") return;
+    if (!binding) return;
     if (state !== "ended") {
       if (state === "paused") this.paused.add(id);
       else this.paused.delete(id);

@@ -42,8 +42,8 @@ export interface StreamOptions extends Events<Link> {
   prepare(sections: Sections): void;
   /** The edge has paused the video for lack of bandwidth, or resumed it. */
   paused?(isPaused: boolean): void;
-  /** The edge has left out a frame, because the screen has not changed. */
-  still?(): void;
+  /** The edge has left out a frame, because the screen has not changed. Returns whether its image is there. */
+  still?(): boolean;
 }
 
 /** Brings a stream to or from an edge: a session of its own, or a shared one. */
@@ -96,8 +96,8 @@ export class EdgeSessions implements Carrier {
         options.prepare(peer.connection);
         if (protocol === "whip") return {};
         return {
+          hasImage: () => options.still?.(),
           notice: ({ state }) => {
-            if (state === "still") return options.still?.();
             if (state === "paused") paused.add(peer);
             else paused.delete(peer);
             if (peer === sessions.current) options.paused?.(paused.has(peer));

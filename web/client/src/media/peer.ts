@@ -32,6 +32,8 @@ export interface Declaration {
   /** The edge has accepted that list, except for these IDs. */
   answered?(refused: readonly number[]): void;
   notice?(notice: Notice): void;
+  /** Takes the notice `still`. False: the stream's image is needed again. */
+  hasImage?(id: number): boolean | undefined;
 }
 
 /** The sessions in which this page publishes. */
@@ -67,7 +69,7 @@ export class Peer {
   constructor(private readonly events: PeerEvents, private readonly isPublishing: () => boolean, declare: (peer: Peer) => Declaration, private readonly early?: EarlySession) {
     const connection = this.connection = early?.connection ?? new RTCPeerConnection(rtcConfiguration());
     this.declaration = declare(this);
-    if (this.declaration.notice) (early?.notices ?? openNotices(connection)).onmessage = ({ data }) => this.notice(JSON.parse(data));
+    if (this.declaration.notice) this.listen(early?.notices ?? openNotices(connection));
     connection.ontrack = ({ track }) => this.received.addTrack(track);
     connection.oniceconnectionstatechange = () => { if (connection.iceConnectionState === "connected") events.reached(); };
     connection.onconnectionstatechange = () => {
@@ -121,9 +123,14 @@ export class Peer {
     relayIfBlocked(connection, iceServersOf(session.links), answerMs, () => void this.restart());
   }
 
-  private notice(notice: Notice): void {
-    if (notice.state === "still") this.stills++;
-    this.declaration.notice?.(notice);
+  private listen(channel: RTCDataChannel): void {
+    channel.onmessage = ({ data }) => {
+      const notice: Notice = JSON.parse(data);
+      if (notice.state !== "still") return this.declaration.notice?.(notice);
+      this.stills++;
+      // A video element gets only the frames that come after it has the track.
+      if (this.declaration.hasImage?.(notice.id) === false && channel.readyState === "open") channel.send(String(notice.id));
+    };
   }
 
   /** Sends the list of streams if `decide` finds it changed, with a new offer if that is needed. */

@@ -104,6 +104,13 @@ export class Screen {
     this.layer.replaceChildren();
   }
 
+  /** The picture has not changed, so no frame comes. Returns whether it is shown. */
+  unchanged(): boolean {
+    this.endStall();
+    this.events.frame(null);
+    return this.next === null && this.front.videoWidth > 0;
+  }
+
   /** What is in front. */
   get playing(): Playback | null { return this.current; }
 
@@ -159,6 +166,11 @@ export class Screen {
     if (isPlaying(video)) this.swap();
   }
 
+  private endStall(): void {
+    if (this.still >= MAX_STILL[this.content]) this.events.problem(null);
+    this.still = 0;
+  }
+
   private checkStill(): void {
     // Hidden pages show nothing.
     if (document.hidden || !this.current?.hasPictures || !("requestVideoFrameCallback" in this.front)) {
@@ -189,8 +201,7 @@ export class Screen {
     const onFrame = (_: number, frame: VideoFrameCallbackMetadata) => {
       if (video === this.back && this.next && !this.cancelHold) this.swap();
       if (video === this.front) {
-        if (this.still >= MAX_STILL[this.content]) this.events.problem(null);
-        this.still = 0;
+        this.endStall();
         this.report(video, frame);
         const before = this.dropped;
         this.dropped = video.getVideoPlaybackQuality?.().droppedVideoFrames ?? 0;

@@ -438,7 +438,7 @@ export class Viewer extends Emitter<WatchEvent> {
         this.choice.restart(performance.now(), "webrtc", isPaused);
         this.starve("webrtc", isPaused);
       },
-      still: () => this.reporter.counts.pause(performance.now()),
+      still: () => screen.unchanged(),
       blocked,
       // The screen closes it when the next picture is there.
       retire: () => {},
