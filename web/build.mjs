@@ -58,12 +58,13 @@ const scriptOf = async (entry, define = {}) => (await bundled(entry, {
   define: { LAND_PATH: JSON.stringify(land()), ...define },
 })).replaceAll("</script", "<\\/script");
 
-async function page(folder, file, code) {
+async function page(folder, file, entry, define) {
+  const code = await scriptOf(`${folder}/${entry}`, define);
   const style = await bundled(`${folder}/style.css`);
   const html = await readFile(new URL(`src/${folder}/index.html`, here), "utf8");
   const tooOld = await readFile(new URL("src/shared/too-old.html", here), "utf8");
   const script = html.includes("<!--TOO-OLD-->") ? ifSupported(code) : code;
-  const head = html.includes("/*HEAD*/") ? await scriptOf(`${folder}/head.ts`) : "";
+  const head = html.includes("/*HEAD*/") ? await scriptOf(`${folder}/head.ts`, define) : "";
   const text = html
     .replace("/*HEAD*/", () => head)
     .replace("<!--TOO-OLD-->", () => tooOld.trim())
@@ -82,9 +83,9 @@ outputs.set("classroom.js", await scriptOf("classroom/main.ts", {
 }));
 const version = createHash("sha256").update(outputs.get("classroom.js")).digest("hex").slice(0, 16);
 outputs.set("classroom.version", version);
-await page("classroom", "index.html", await scriptOf("classroom/load.ts", { MAIN_SCRIPT: JSON.stringify(`/scripts/classroom.js?v=${version}`) }));
-await page("check", "check.html", await scriptOf("check/main.ts"));
-await page("dashboard", "dashboard.html", await scriptOf("dashboard/main.ts"));
+await page("classroom", "index.html", "load.ts", { MAIN_SCRIPT: JSON.stringify(`/scripts/classroom.js?v=${version}`) });
+await page("check", "check.html", "main.ts");
+await page("dashboard", "dashboard.html", "main.ts");
 
 await mkdir(dist, { recursive: true });
 // An edge that still embeds an earlier hls.js must not compile.

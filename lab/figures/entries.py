@@ -49,13 +49,16 @@ def bench(arguments: str, *figures: str) -> Case:
 
 
 def calls(*profiles: str) -> dict[str, Case]:
+    """`back`: the speaker is behind the bad link. Both directions at once would saturate two cores."""
+    paths = {"longspan": "longspan", "back": "longspan --side teacher", "direct": "direct"}
     return {
-        f"{profile} {server}": Case(
-            f"dev/last-mile --server {server} --via webrtc --talk --seconds 16 --json {profile}",
-            ["heard", "frozen", "delay", "reply.heard", "reply.delay"],
+        f"{profile} {name}": Case(
+            f"dev/last-mile --server {options} --via webrtc --seconds 16 --json {profile}",
+            ["heard", "frozen", "delay"],
         )
         for profile in profiles
-        for server in ("longspan", "direct")
+        for name, options in paths.items()
+        if (profile, name) != ("border", "back")
     }
 
 
@@ -137,7 +140,7 @@ ENTRIES = {
     "failover": Entry(failover(4), runs=1, run_seconds=140),
     "edge-failover": Entry(EDGE_FAULTS, runs=1, run_seconds=65),
     "closed-border": Entry({"all": CLOSED_BORDER}, runs=3, run_seconds=15),
-    "mobile": Entry(calls("loss-15", "swing"), runs=2, run_seconds=115),
+    "mobile": Entry(calls("loss-15", "swing"), runs=2, run_seconds=175),
     "first-frame": Entry(STARTS, runs=1, run_seconds=120),
     "six": Entry(beside_janus(SIX), runs=3, run_seconds=33),
     "six-regions": Entry(two_regions(SIX), runs=3, run_seconds=40),

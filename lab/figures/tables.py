@@ -19,20 +19,16 @@ def calls(results: Results, entry: str, aims: dict[str, tuple[float, float]]) ->
     """The aims are the frozen time, and the delay beyond the direct call's."""
     rows: list[Row] = []
     for profile, (frozen, lag) in aims.items():
-        ours, direct = (select(results, entry, f"{profile} {server}") for server in CALLS)
-        heard, delays = ("heard", "reply.heard"), ("delay", "reply.delay")
-        rows += [
-            [f"`{profile}`", CALLS["longspan"], ours("heard").n]
-            + [(ours(path) * PERCENT).at_least(99) for path in heard]
-            + [ours(path).at_most(direct(path).median + lag) for path in delays]
-            + [(ours("frozen") * PERCENT).at_most(frozen)],
-            [f"`{profile}`", CALLS["direct"], direct("heard").n]
-            + [direct(path) * PERCENT for path in heard]
-            + [direct(path) for path in delays]
-            + [direct("frozen") * PERCENT],
-        ]
-    header = "Profile | Path | n | Student hears, % | Teacher hears, % | Delay to the student, ms"
-    return table(f"{header} | Delay to the teacher, ms | Video frozen, %", rows)
+        direct = select(results, entry, f"{profile} direct")
+        for case, name in (("longspan", "Longspan, to the student"), ("back", "Longspan, from the student")):
+            get = select(results, entry, f"{profile} {case}")
+            if case == "longspan" or get("heard").n:
+                shares = (get("heard") * PERCENT).at_least(99), (get("frozen") * PERCENT).at_most(frozen)
+                delay = get("delay").at_most(direct("delay").median + lag)
+                rows.append([f"`{profile}`", name, get("heard").n, *shares, delay])
+        figures = direct("heard") * PERCENT, direct("frozen") * PERCENT, direct("delay")
+        rows.append([f"`{profile}`", CALLS["direct"], direct("heard").n, *figures])
+    return table("Profile | Path | n | Speech heard, % | Video frozen, % | Audio delay, ms", rows)
 
 
 def failover(results: Results, entry: str) -> str:

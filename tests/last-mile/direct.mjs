@@ -14,9 +14,10 @@ const PAGE = `<!doctype html><video class="front" autoplay width="320"></video><
     await Promise.all([connection.setLocalDescription(), gathered]);
     return JSON.stringify(connection.localDescription);
   }
-  async function capture() {
+  async function offer() {
     const media = await navigator.mediaDevices.getUserMedia({ audio: true, video: true });
     for (const track of media.getTracks()) connection.addTrack(track, media);
+    return describe();
   }
 </script>`;
 
@@ -31,9 +32,8 @@ export async function start({ cert, key }, undo) {
     setBorder: setDirectBorder,
     prepare() {},
     publish(page) { teacher = page; },
-    async listen(student, talks) {
-      if (talks) await student.eval("capture()");
-      const answer = await student.eval(`connection.setRemoteDescription(${await teacher.eval("capture().then(describe)")}).then(describe)`);
+    async listen(student) {
+      const answer = await student.eval(`connection.setRemoteDescription(${await teacher.eval("offer()")}).then(describe)`);
       await teacher.eval(`connection.setRemoteDescription(${answer})`);
     },
   };

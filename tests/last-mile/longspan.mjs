@@ -38,12 +38,6 @@ export async function start({ cert, key }, undo) {
     removeBorder: () => backbone.longspan("lab", "link", "restore", "hk", "sg"),
     prepare: (teacher) => click(teacher, "#teach"),
     publish: (teacher) => click(teacher, "#go"),
-    async listen(student, invitingTeacher) {
-      await within("the page has started", () => student.eval(`document.readyState === "complete"`));
-      await student.eval(`document.getElementById("unmute").click()`);
-      if (!invitingTeacher) return;
-      await click(invitingTeacher, "#members [data-action=invite]");
-      await click(student, "#studio[open] #go");
-    },
+    listen: (student) => student.eval(`document.getElementById("unmute").click()`),
   };
 }

@@ -21,7 +21,7 @@ const hasPeers = (via) => via === "plain" || via === "webrtc";
 function parseOptions() {
   const defaults = { server: "longspan", side: "student", source: "camera", via: "plain", seconds: "12", "min-heard": "0", edge: "warm", starts: null, rtt: null };
   const options = Object.fromEntries(Object.keys(defaults).map((name) => [name, { type: "string" }]));
-  const parsed = parseArgs({ options: { ...options, json: { type: "boolean" }, talk: { type: "boolean" }, "block-udp": { type: "boolean" } }, allowPositionals: true });
+  const parsed = parseArgs({ options: { ...options, json: { type: "boolean" }, "block-udp": { type: "boolean" } }, allowPositionals: true });
   const values = { ...defaults, ...parsed.values };
   const choose = (what, chosen, known) => {
     const unknown = chosen.find((name) => !known.includes(name));
@@ -38,9 +38,6 @@ function parseOptions() {
   if (peer && !vias.some(hasPeers)) throw new Error(`--server ${peer} needs --via plain or webrtc`);
   if (servers.includes("direct") && values.side !== "student") throw new Error("--server direct needs --side student");
   if (values.starts !== null && (peer || values.side !== "student")) throw new Error("--starts needs --server longspan and --side student");
-  if (values.talk && (servers.includes("janus") || values.side !== "student" || values.source !== "camera" || values.starts !== null)) {
-    throw new Error("--talk needs --side student and --source camera, and cannot be used with --server janus or --starts");
-  }
   if (values.starts === null && parsed.values.edge) throw new Error("--edge needs --starts");
   if (values.source in ENCODERS && (peer || values.side !== "student")) throw new Error(`--source ${values.source} needs --server longspan and --side student`);
   if (parsed.positionals.includes("border") && (servers.includes("janus") || values.starts !== null || values.rtt !== null)) {
@@ -55,7 +52,7 @@ function parseOptions() {
     edges: choose("edge", values.edge.split(","), ["warm", "cold"]),
     starts: values.starts === null ? null : number("starts", 1, 100),
     link: { blocksUdp: values["block-udp"], ...(values.rtt !== null && { rtt: number("rtt", 2, 2_000) }) },
-    seconds: number("seconds", 2, 600), minHeard: number("min-heard", 0, 100), json: values.json, talks: values.talk,
+    seconds: number("seconds", 2, 600), minHeard: number("min-heard", 0, 100), json: values.json,
   };
 }
 
@@ -92,14 +89,13 @@ async function printStarts({ profiles, vias, edges, starts, link, json }, { runn
   }
 }
 
-async function printTrials({ profiles, servers, sides, vias, seconds, minHeard, link, json, talks }, { running, speech, video }) {
+async function printTrials({ profiles, servers, sides, vias, seconds, minHeard, link, json }, { running, speech, video }) {
   const trials = profiles.flatMap((profile) => sides.flatMap((side) => vias.flatMap((via) => servers.map((server) => ({ profile, side, via, server })))));
   if (!json) console.log(`| profile | side | transport | server | speech heard | longest gap | frozen | delay | first audio | heights |\n${"|---".repeat(10)}|`);
   for (const [i, names] of trials.filter(({ server, via }) => server === "longspan" || hasPeers(via)).entries()) {
     const profile = { ...PROFILES[names.profile], ...link, peer: names.server === "direct" ? "teacher" : "server" };
-    const result = await trial({ ...names, server: running[names.server], profile, speech, video, room: `class-${i}`, seconds, talks });
-    const cells = [...Object.values(names), percent(result.heard), time(result.longestGap), percent(result.frozen),
-      time(result.delay) + (talks ? `, back ${time(result.reply.delay)}` : ""), time(result.firstAudio),
+    const result = await trial({ ...names, server: running[names.server], profile, speech, video, room: `class-${i}`, seconds });
+    const cells = [...Object.values(names), percent(result.heard), time(result.longestGap), percent(result.frozen), time(result.delay), time(result.firstAudio),
       result.heights.map(([ms, height]) => `${height} from ${Math.round(ms / 1_000)} s`).join(", ")];
     console.log(json ? JSON.stringify({ ...names, ...result }) : `| ${cells.join(" | ")} |`);
     if (names.server !== "longspan" || result.heard * 100 >= minHeard) continue;

@@ -55,7 +55,7 @@
    * Records from now on. `audio` has `khz` samples per ms from `began`; `frames` has the times at which another frame was
    * seen, and `heights` `[time, height]` for each change of their size; `counts` has `[time, samples, concealed samples]` for each interval of WebRTC audio.
    */
-  window.record = async (khz, hasVideo = true) => {
+  window.record = async (khz) => {
     const recording = window.recording = { began: Infinity, audio: [], firstAudio: null, frames: [], heights: [], counts: [] };
     const context = new AudioContext({ sampleRate: RATE, latencyHint: "playback" });
     await context.audioWorklet.addModule(URL.createObjectURL(new Blob([`(${recorder})(${RATE / 1_000 / khz})`], { type: "text/javascript" })));
@@ -83,8 +83,8 @@
         if (source !== element) void count(source, recording.counts);
       }
       const layer = (video) => Number(video.parentElement.style.zIndex);
-      const [video] = [...document.querySelectorAll("video.front")].filter((it) => it.videoWidth && !it.closest(".mine")).sort((a, b) => layer(b) - layer(a));
-      if (!video || !hasVideo) return;
+      const [video] = [...document.querySelectorAll("video.front")].filter(({ videoWidth }) => videoWidth).sort((a, b) => layer(b) - layer(a));
+      if (!video) return;
       bars.imageSmoothingEnabled = false;
       bars.drawImage(video, 0, 0, video.videoWidth, video.videoHeight * BARS_HEIGHT / HEIGHT, 0, 0, BITS, 1);
       const number = bars.getImageData(0, 0, BITS, 1).data.reduce((total, value, i) => total + (i % 4 === 1 && value > 128 ? 1 << (i >> 2) : 0), 0);

@@ -14,8 +14,6 @@ const FLAGS = ["--ignore-certificate-errors", "--autoplay-policy=no-user-gesture
 /** Keeps a player from catching up: faster speech is not recognized, and would hide whether a switch of rendition loses any. */
 const NORMAL_SPEED = "void Object.defineProperty(HTMLMediaElement.prototype, 'playbackRate', { get: () => 1, set() {} })";
 
-const RECORDING = "({ ...recording, audio: recording.audio.map((sample) => Math.round(sample * 1e4)) })";
-
 /** A student who has no audio by then has heard nothing. */
 const FIRST_AUDIO_MS = 20_000;
 /** The time from the first audio to the measurement, in which jitter buffers and bandwidth estimates settle. */
@@ -25,8 +23,8 @@ const TAIL_MS = { plain: 4_000, webrtc: 2_000, mp4: 4_000, hls: MAX_DELAY_MS };
 /** Video is frozen while no new frame is shown for at least this long. */
 const FREEZE_MS = 500;
 
-/** Returns shares in 0..1, and times in ms. With a `video`, the teacher is an RTMP encoder. If the student `talks`, `reply` has what the teacher hears. */
-export async function trial({ server, speech, video, room, profile, side, via, seconds, talks }) {
+/** Returns shares in 0..1, and times in ms. With a `video`, the teacher is an RTMP encoder. */
+export async function trial({ server, speech, video, room, profile, side, via, seconds }) {
   const hosts = side === "both" ? ["teacher", "student"] : [side];
   const undo = [applyProfile(profile, hosts, server.tlsPort)];
   const teacherRegion = profile.border ? "sg" : "hk";
@@ -37,15 +35,12 @@ export async function trial({ server, speech, video, room, profile, side, via, s
       undo.push(() => server.removeBorder?.());
     }
     const [teacher, student] = [video ? null : await openBrowser("teacher", undo), await openBrowser("student", undo)];
-    const speak = (page) => page.eval(`speak("${speech.wav.toString("base64")}")`);
-    let replyBegan;
     const listen = async () => {
       await load(student, await server.url("student", room, via));
       const loaded = await student.eval("performance.timeOrigin + performance.getEntriesByType('navigation')[0].responseEnd");
       if (profile.widensTo) await student.eval(NORMAL_SPEED);
       await student.eval(`record(${KHZ})`);
-      if (talks) [replyBegan] = await Promise.all([speak(student), teacher.eval(`record(${KHZ}, false)`)]);
-      await server.listen(student, talks && teacher);
+      await server.listen(student);
       return loaded;
     };
     let speechBegan;
@@ -57,7 +52,7 @@ export async function trial({ server, speech, video, room, profile, side, via, s
 
     if (teacher) {
       await load(teacher, await server.url("teacher", room, via, teacherRegion));
-      speechBegan = await speak(teacher);
+      speechBegan = await teacher.eval(`speak("${speech.wav.toString("base64")}")`);
       await server.prepare(teacher);
     }
     // The one behind the link comes last, so that the time to first audio is hers.
@@ -67,20 +62,18 @@ export async function trial({ server, speech, video, room, profile, side, via, s
     const joined = await last();
     let firstAudio = null;
     while (!firstAudio && Date.now() < joined + FIRST_AUDIO_MS) firstAudio = await sleep(100).then(() => student.eval("recording.firstAudio"));
-    if (!firstAudio) return { heard: 0, concealed: null, longestGap: null, frozen: 1, delay: null, firstAudio: null, heights: [], reply: { heard: 0, delay: null } };
+    if (!firstAudio) return { heard: 0, concealed: null, longestGap: null, frozen: 1, delay: null, firstAudio: null, heights: [] };
 
     if (profile.border) await sleep(SETTLE_MS).then(() => server.setBorder(profile.border));
-    if (talks) await within("the teacher hears the student", () => teacher.eval("recording.firstAudio"));
-    const from = (profile.border || talks ? Date.now() : firstAudio) + SETTLE_MS;
+    const from = (profile.border ? Date.now() : firstAudio) + SETTLE_MS;
     const to = from + seconds * 1_000;
     if (profile.trace) undo.push(followTrace(profile, hosts, from));
     if (profile.changesAddress) await sleep(from + (to - from) / 4 - Date.now()).then(() => hosts.forEach(changeAddress));
     if (profile.widensTo) await sleep((from + to) / 2 - Date.now()).then(() => hosts.forEach((host) => widen(host, profile)));
     await sleep(to + TAIL_MS[via] - Date.now());
-    const [recording, replied] = await Promise.all([student, ...(talks ? [teacher] : [])].map((page) => page.eval(RECORDING)));
-    const reply = replied && judgeAudio(speech.samples, replyBegan, replied, from, to);
+    const recording = await student.eval("({ ...recording, audio: recording.audio.map((sample) => Math.round(sample * 1e4)) })");
     const heights = recording.heights.map(([at, height]) => [Math.max(0, Math.round(at - from)), height]);
-    return { ...judgeAudio(speech.samples, speechBegan, recording, from, to), reply, heights, frozen: frozen(recording.frames, from, to), firstAudio: Math.round(firstAudio - joined) };
+    return { ...judgeAudio(speech.samples, speechBegan, recording, from, to), heights, frozen: frozen(recording.frames, from, to), firstAudio: Math.round(firstAudio - joined) };
   } finally {
     for (const step of undo) await step();
   }

@@ -6,12 +6,14 @@ import { peekPrefetched, prefetch } from "../shared/prefetch";
 import { addressOf } from "./address";
 import { bestEdgesUrl, edgesUrl, type RoomInfo, roomUrl, userToken } from "./api";
 import { audienceTransport } from "./audience";
-import { page } from "./early";
+import { mainScript, page } from "./early";
 
 const address = addressOf(location.href);
 if (address) {
   const { edge, room } = address;
   prefetch([edgesUrl(edge), bestEdgesUrl(edge, room), roomUrl(edge, room)]);
+  // The browser takes some time to load its WebRTC stack.
+  document.head.append(Object.assign(document.createElement("link"), { rel: "preload", as: "script", href: mainScript() }));
   const via = new URLSearchParams(location.search).get("via");
   const usesWebrtc = ({ streams, members, cdn, p2p, prefers_webrtc }: RoomInfo): boolean =>
     streams.length > 0 && audienceTransport({ via, members, isTeacher: false, cdn, hasP2p: p2p, prefersWebrtc: prefers_webrtc }, "mp4") === "webrtc";
