@@ -92,7 +92,7 @@ export async function load(page, url) {
   await page.call("Page.addScriptToEvaluateOnNewDocument", { source: PROBE });
   const { errorText } = await page.call("Page.navigate", { url });
   if (errorText) throw new Error(`cannot load the page: ${errorText}`);
-  await within("the page is loaded", () => page.eval("location.protocol === 'https:' && document.readyState !== 'loading'"));
+  await within("the page is loaded", () => page.eval("location.protocol === 'https:' && document.readyState === 'complete'"));
 }
 
 function judgeAudio(speech, speechBegan, { began, audio, counts }, from, to) {
