@@ -1,6 +1,7 @@
 # Removes the hosts that match longspan_remove, a pattern such as `edge-sg` or `sg`: drains each node, stops its service and
 # deletes its files. longspan_purge=true also purges the package. Delete the hosts from the inventory afterwards.
-# An edge that has the only copy of a recording or of slides, and a node that a running class depends on, need longspan_force=true.
+# An edge that has the only copy of a recording or of slides, and a node that a running class depends on,
+# need longspan_force=true.
 
 - name: Validate the inventory and the hosts
   ansible.builtin.import_playbook: check.yml

@@ -39,7 +39,7 @@ pub enum Request {
     /// A request to a node.
     Query(NodeId, Box<query::Request>, Replier),
     /// The keys of users' tokens, for edges.
-    UserKeys(Keys),
+    UserKeys(Box<Keys>),
     /// All entries of relays' snapshots that have this prefix.
     SnapshotEntries(&'static str, Vec<SnapshotEntry>),
 }

@@ -479,7 +479,7 @@ impl Term<'_> {
             Message::Platform(Request::Query(node, request, reply)) => {
                 self.query(&node, *request, reply)
             }
-            Message::Platform(Request::UserKeys(keys)) => self.input(Input::UserKeys(keys)),
+            Message::Platform(Request::UserKeys(keys)) => self.input(Input::UserKeys(*keys)),
             Message::Platform(Request::SnapshotEntries(prefix, entries)) => {
                 self.input(Input::SnapshotEntries(prefix, entries));
             }

@@ -17,7 +17,9 @@
 - name: Drain the node
   when: longspan_shown.stdout | default('') != '' and longspan_role != 'controller'
   ansible.builtin.command:
-    argv: "{{ ['longspan', 'node', 'drain', longspan_values['node.id'], '--reason', 'remove.yml'] + (['--force'] if longspan_force | bool else []) }}"
+    argv: >-
+      {{ ['longspan', 'node', 'drain', longspan_values['node.id'], '--reason', 'remove.yml']
+         + (['--force'] if longspan_force | bool else []) }}
   delegate_to: "{{ longspan_leader }}"
   changed_when: true
 

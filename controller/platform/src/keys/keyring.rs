@@ -132,10 +132,10 @@ impl SigningKeys {
             .await?
             .map(|stored| stored.for_edges())
             .transpose()?;
-        let keys = backbone::Request::UserKeys(Keys {
+        let keys = backbone::Request::UserKeys(Box::new(Keys {
             auth_webhooks: self.auth_webhooks.for_edges().await?,
             ..keys.unwrap_or_default()
-        });
+        }));
         self.cx.backbone.send(keys).await;
         Ok(())
     }
