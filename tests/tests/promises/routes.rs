@@ -62,6 +62,10 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             ("edge", _) if path.starts_with("/replay/") => {
                 status == StatusCode::FORBIDDEN && slug == "link_invalid"
             }
+            // It is served only with its version.
+            ("edge", _) if path == "/scripts/classroom.js" => {
+                ask(Method::POST, &url, token).await.0 == StatusCode::METHOD_NOT_ALLOWED
+            }
             ("edge", _) if path.contains("{deck}") => slug == "unknown_slides",
             ("edge", "POST") if path.ends_with("/decks") => slug == "bad_request",
             ("edge", "POST") if path.ends_with("/export") => slug == "unknown_recording",
