@@ -38,7 +38,7 @@ const MAX_QUEUED: Duration = Duration::from_millis(700);
 /// The same for a screen, whose key frames can take longer than that.
 const MAX_QUEUED_SCREEN: Duration = Duration::from_secs(2);
 
-/// A camera's packets that have waited this long give way to its next key frame.
+/// A camera's packets that have waited this long are dropped for its next key frame.
 const STALE: Duration = Duration::from_millis(1_500);
 
 /// A layer without a frame for this long has been stopped, in µs.

@@ -1,4 +1,4 @@
-//! Limits the bytes on their way to a client to what has recently arrived there. Pure.
+//! Limits the bytes in flight to a client to what has recently arrived there. Pure.
 //!
 //! Video waits for it, so it stops within a round trip when a link fades, and takes what audio leaves of a narrow one.
 //! On a link with room to spare, the window grows with each round trip.
@@ -35,7 +35,7 @@ const HEADERS: usize = 44;
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Window {
-    /// The packets on their way: transport-wide sequence number, time and size.
+    /// The packets in flight: transport-wide sequence number, time and size.
     flying: VecDeque<(u16, Instant, usize)>,
     flying_bytes: usize,
     /// The bytes that have arrived, by the time of their feedback. The first entry only begins the span.

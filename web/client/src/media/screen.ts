@@ -104,7 +104,7 @@ export class Screen {
     this.layer.replaceChildren();
   }
 
-  /** The picture has not changed, so no frame comes. Returns whether it is shown. */
+  /** The image has not changed, so no frame comes. Returns whether it is shown. */
   unchanged(): boolean {
     this.endStall();
     this.events.frame(null);
