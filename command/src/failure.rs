@@ -13,6 +13,8 @@ pub enum Kind {
     NotFound,
     /// Forbidden by policy, permissions or a safety check.
     Refused,
+    /// It is stored, but some nodes have not confirmed it.
+    Unconfirmed,
 }
 
 /// An error with a message of one line: what failed, why, and what to do.
@@ -47,6 +49,11 @@ impl Failure {
         Failure::new(Kind::Refused, message)
     }
 
+    /// Exit code 5.
+    pub fn unconfirmed(message: impl fmt::Display) -> Failure {
+        Failure::new(Kind::Unconfirmed, message)
+    }
+
     fn new(kind: Kind, message: impl fmt::Display) -> Failure {
         let message = message.to_string();
         let lines: Vec<&str> = message
@@ -67,6 +74,7 @@ impl Failure {
             Kind::Usage => 2,
             Kind::NotFound => 3,
             Kind::Refused => 4,
+            Kind::Unconfirmed => 5,
         })
     }
 }

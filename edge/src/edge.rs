@@ -1,6 +1,6 @@
 //! The edge: its node, its protocols, and the order in which they start and stop.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use longspan_access::{
@@ -31,6 +31,9 @@ use crate::{
 
 /// How often the time until the certificate expires is measured.
 const CERTIFICATE_CHECK: Duration = Duration::from_secs(1);
+
+/// How often an edge that stops looks whether its room actions are recorded.
+const ACTIONS_CHECK: Duration = Duration::from_millis(100);
 
 /// How long sessions may take to end, and publishers to release their streams, before the node is stopped.
 const SESSION_END: Duration = Duration::from_secs(2);
@@ -226,6 +229,8 @@ impl Edge {
             tasks.spawn(essential("rooms", rooms.clone().run()));
             tasks.spawn(essential("surveys", rooms.clone().serve_surveys()));
             tasks.spawn(essential("streams", streams.clone().run()));
+            let answers = essential("queries", streams.clone().answer_controller());
+            let answers = tokio::spawn(node_stop.clone().run_until_cancelled_owned(answers));
             tasks.spawn(essential("LiveKit calls", shared.livekit.clone().run()));
             let router = http::router(shared.clone());
             let health_only = http::health_only(shared.clone());
@@ -285,17 +290,39 @@ impl Edge {
                 messages.send_members_away(),
                 streams.hand_over(limits.messages.goaway)
             );
+            let witnessed = streams.witnessed();
             streams.stop.cancel();
             tasks.close();
             if timeout(SESSION_END, tasks.wait()).await.is_err() {
                 tracing::warn!(left = tasks.len(), "some sessions did not end in time");
             }
+            let jobs = &streams.jobs;
+            jobs.report_last(
+                "joins and leaves",
+                Box::pin(ready(messages.has_reported_events())),
+            );
+            jobs.report_last(
+                "room actions",
+                Box::pin(actions_recorded(streams.node.clone())),
+            );
+            tokio::join!(
+                witnessed,
+                jobs.send_last_reports(streams.node.has_controller())
+            );
             node_stop.cancel();
+            drop(answers.await);
             if let Err(error) = node.await {
                 tracing::error!(%error, "the node did not stop cleanly");
             }
         })
     }
+}
+
+async fn actions_recorded(node: node::Handle) -> bool {
+    while node.autonomy().unrecorded_actions > 0 {
+        sleep(ACTIONS_CHECK).await;
+    }
+    true
 }
 
 async fn serve_rtmp(streams: Arc<Streams>, mut accepted: Accepted) {

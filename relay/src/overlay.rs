@@ -2,10 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longspan_proto::control::{
-    RegisteredStream, Restriction, RoomAction, RoomControl, RoomState, StreamState,
-    room_action::Change,
-};
+use longspan_proto::control::{Confirm, RegisteredStream, RoomAction, RoomState, StreamState};
 
 /// What an edge knows of a room from registries and from its own users.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -31,13 +28,21 @@ pub(crate) struct Overlay {
 }
 
 impl Overlay {
-    pub fn apply(&self, sent: Option<&RoomState>) -> Option<RoomState> {
+    /// `confirmed`: the last control that the controller has asked this edge to enforce.
+    pub fn apply(
+        &self,
+        sent: Option<&RoomState>,
+        confirmed: Option<&Confirm>,
+    ) -> Option<RoomState> {
         let mut room = match (sent, &self.settings) {
             (Some(sent), Some(newer)) if newer.revision > sent.revision => {
                 with_settings(sent, newer)
             }
             (sent, settings) => sent.or(settings.as_ref())?.clone(),
         };
+        if let Some(newer) = confirmed.filter(|it| it.revision > room.revision) {
+            room.control.clone_from(&newer.control);
+        }
         room.is_partial = self.is_partial && sent.is_none();
         let is_shown = |stream: &String, generation| {
             self.undecided
@@ -62,7 +67,7 @@ impl Overlay {
             room.edges.dedup();
         }
         for action in &self.actions {
-            enforce(room.control.get_or_insert_default(), action);
+            longspan_room::apply(room.control.get_or_insert_default(), action);
         }
         Some(room)
     }
@@ -107,69 +112,5 @@ fn add_stream(room: &mut RoomState, origin: &str, new: &RegisteredStream) {
                 *known = state;
             }
         }
-    }
-}
-
-fn enforce(control: &mut RoomControl, action: &RoomAction) {
-    match &action.change {
-        Some(Change::Restrict(new)) => {
-            let all = &mut control.restrictions;
-            let at = all
-                .binary_search_by(|known| known.identity.cmp(&new.identity))
-                .unwrap_or_else(|at| {
-                    all.insert(
-                        at,
-                        Restriction {
-                            identity: new.identity.clone(),
-                            ..Restriction::default()
-                        },
-                    );
-                    at
-                });
-            restrict(&mut all[at], new, action.at_ms > control.ended_ms);
-        }
-        Some(Change::Stop(new)) => match control
-            .stopped
-            .iter_mut()
-            .find(|known| known.stream == new.stream)
-        {
-            Some(known) if known.stopped_ms < new.stopped_ms => known.clone_from(new),
-            Some(_) => {}
-            None => control.stopped.push(new.clone()),
-        },
-        Some(Change::End(until_ms)) if action.at_ms > control.ended_ms => {
-            control.ended_ms = action.at_ms;
-            control.closed_until_ms = control.closed_until_ms.max(*until_ms);
-            for restriction in &mut control.restrictions {
-                restriction.permissions = None;
-            }
-        }
-        Some(Change::StartRecording(id)) if control.recording.is_empty() => {
-            control.recording.clone_from(id)
-        }
-        Some(Change::StopRecording(id)) if control.recording == *id => {
-            control.recording.clear();
-            control.is_recording_interrupted = false;
-        }
-        _ => {}
-    }
-}
-
-/// Permissions last until their class ends.
-fn restrict(known: &mut Restriction, new: &Restriction, is_same_class: bool) {
-    known.removed_ms = known.removed_ms.max(new.removed_ms);
-    known.banned_until_ms = known.banned_until_ms.max(new.banned_until_ms);
-    let known = known.permissions.get_or_insert_default();
-    let set = new.permissions.unwrap_or_default();
-    let is_reset = new.permissions == Some(Default::default());
-    let all = [
-        (&mut known.audio, set.audio),
-        (&mut known.video, set.video),
-        (&mut known.messages, set.messages),
-    ];
-    for (known, set) in all.into_iter().filter(|_| is_same_class) {
-        // A removal takes a user off stage, and leaves a mute.
-        known.take_if(|is_allowed| is_reset || (*is_allowed && new.removed_ms > 0));
-        *known = set.or(*known);
     }
 }

@@ -24,10 +24,12 @@ pub type RoomView = watch::Receiver<Option<Arc<control::RoomState>>>;
 struct Entry {
     /// What the controller has sent.
     sent: Option<Arc<control::RoomState>>,
+    /// A control that came while the controller withheld the room's state, as a new leader does.
+    confirmed: Option<control::Confirm>,
     overlay: Overlay,
     /// The last transfer of its log that a group has announced.
     transfer: Option<TransferTarget>,
-    /// The result of those three.
+    /// The result of those four.
     state: watch::Sender<Option<Arc<control::RoomState>>>,
     /// Signed tickets, each with the unsigned one whose place it takes.
     tickets: Vec<control::RoomTicket>,
@@ -133,6 +135,7 @@ impl Rooms {
                 new.members.clone_from(&held.members);
             }
         }
+        entry.confirmed.take_if(|it| it.revision <= new.revision);
         entry.sent = Some(Arc::new(new));
         entry.publish(false);
         self.touch(&mut state, &name);
@@ -190,13 +193,17 @@ impl Rooms {
         else {
             return;
         };
-        if let Some(held) = self.sent(&RoomName { tenant, room }) {
+        let name = RoomName { tenant, room };
+        if let Some(held) = self.sent(&name) {
             self.update(control::RoomState {
                 revision: confirm.revision,
                 control: confirm.control,
                 digest: 0,
                 ..control::RoomState::clone(&held)
             });
+        } else if let Some(entry) = self.lock().rooms.get_mut(&name) {
+            entry.confirmed = Some(confirm);
+            entry.publish(false);
         }
     }
 
@@ -307,7 +314,10 @@ pub(crate) fn name(tenant: &str, room: &str) -> Option<RoomName> {
 impl Entry {
     /// Returns whether it has notified the room's users: if the state has changed, or `is_news`.
     fn publish(&self, is_news: bool) -> bool {
-        let Some(mut new) = self.overlay.apply(self.sent.as_deref()) else {
+        let Some(mut new) = self
+            .overlay
+            .apply(self.sent.as_deref(), self.confirmed.as_ref())
+        else {
             return false;
         };
         if let Some(moved) = self
@@ -517,6 +527,41 @@ mod tests {
         rooms.update(state_of(5));
         rooms.update(state_of(4));
         assert_eq!(watch.state().borrow().as_ref().unwrap().revision, 5);
+    }
+
+    #[test]
+    fn a_confirmed_control_applies_to_a_room_that_only_registries_have_sent() {
+        let rooms = Arc::new(Rooms::default());
+        let watch = RoomWatch::new(rooms.clone(), room());
+        let show = |revision| {
+            let settings = Some(control::RoomState {
+                revision,
+                ..Default::default()
+            });
+            rooms.set_overlay(
+                &room(),
+                Overlay {
+                    settings,
+                    ..Overlay::default()
+                },
+            );
+            watch.state().borrow().clone().unwrap().control.clone()
+        };
+        assert_eq!(show(4), None);
+        let control = Some(control::RoomControl {
+            ended_ms: 1,
+            ..Default::default()
+        });
+        rooms.set_control(control::Confirm {
+            tenant: "default".into(),
+            room: "math".into(),
+            revision: 6,
+            control: control.clone(),
+        });
+        assert_eq!(
+            [show(4), show(5), show(6)],
+            [control.clone(), control, None]
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use longspan_api::{Applied, PolicySettings, UnreachedEdge};
-use longspan_command::{Context, Outcome, http::escape, output};
+use longspan_command::{Context, Failure, Outcome, http::escape, output};
 use serde::Serialize;
 
 use super::{overrides::Owner, printable::escaped};
@@ -93,10 +93,15 @@ pub async fn apply(context: &Context, path: &str, body: &impl Serialize, done: &
     let Applied { unreached } = output::decode(&json)?;
     output::show(context.format, &json, |_: Applied| escaped(done) + "\n")?;
     warn_of_delay(&unreached);
-    Ok(())
+    match unreached.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::unconfirmed(
+            "the change is stored, but not every edge has confirmed it",
+        )),
+    }
 }
 
-/// Names the edges that do not enforce a change yet. It is stored, so the command has succeeded.
+/// Names the edges that do not enforce a change yet.
 pub fn warn_of_delay(unreached: &[UnreachedEdge]) {
     warn(unreached, "it applies the change when it reconnects");
 }

@@ -105,6 +105,14 @@ pub async fn bind(
         all.extend(streams.rooms.take_rows(at_ms, span_ms));
         all
     }));
+    let counted = telemetry.hand_over();
+    handle.streams().jobs.report_last(
+        "usage",
+        Box::pin(async move {
+            counted.await;
+            true
+        }),
+    );
     let limited = handle.clone();
     overload.start(&shutdown, handle.node().clone(), move |it| {
         limited.streams().set_headroom(it)
@@ -129,7 +137,7 @@ pub async fn bind(
             run.await;
             match stopped.streams().jobs.is_unfinished() {
                 true => Err(Failure::failed(
-                    "stopped with unfinished jobs; keep this edge's disk, which may have the only copy of recordings",
+                    "stopped with unfinished jobs; keep this edge's disk, which may have the only copy of recordings, attendance, usage or bans",
                 )),
                 false => Ok(()),
             }

@@ -68,6 +68,7 @@ fn crates_point_only_where_the_architecture_says() {
     let allowed = [
         ("proto", vec![]),
         ("topology", vec!["proto"]),
+        ("room", vec!["proto"]),
         ("clock", vec![]),
         ("files", vec![]),
         ("http", vec!["proto", "tls"]),
@@ -78,7 +79,7 @@ fn crates_point_only_where_the_architecture_says() {
         ("sandbox", vec![]),
         (
             "relay",
-            vec!["proto", "clock", "files", "task", "tls", "topology"],
+            vec!["room", "proto", "clock", "files", "task", "tls", "topology"],
         ),
         (
             "monitor",
@@ -98,6 +99,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "streams",
             vec![
+                "task",
                 "clock",
                 "http",
                 "proto",
@@ -110,10 +112,14 @@ fn crates_point_only_where_the_architecture_says() {
                 "transcode",
             ],
         ),
-        ("access", vec!["clock", "files", "http", "proto", "relay"]),
+        (
+            "access",
+            vec!["room", "clock", "files", "http", "proto", "relay"],
+        ),
         (
             "rooms",
             vec![
+                "room",
                 "api",
                 "clock",
                 "http",
@@ -132,7 +138,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "rtmp",
             vec![
-                "http", "proto", "media", "access", "rooms", "jobs", "streams", "tls",
+                "task", "http", "proto", "media", "access", "rooms", "jobs", "streams", "tls",
             ],
         ),
         (
@@ -144,7 +150,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "livekit",
             vec![
-                "clock", "proto", "relay", "media", "access", "rooms", "streams", "webrtc",
+                "room", "clock", "proto", "relay", "media", "access", "rooms", "streams", "webrtc",
                 "messages",
             ],
         ),
@@ -157,6 +163,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "edge",
             vec![
+                "room",
                 "api",
                 "clock",
                 "proto",
@@ -179,8 +186,8 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "recording",
             vec![
-                "api", "clock", "files", "http", "proto", "relay", "access", "rooms", "jobs",
-                "sandbox", "media", "streams", "messages",
+                "room", "api", "clock", "files", "http", "proto", "relay", "access", "rooms",
+                "jobs", "sandbox", "media", "streams", "messages",
             ],
         ),
         ("api", vec!["proto"]),
@@ -188,11 +195,20 @@ fn crates_point_only_where_the_architecture_says() {
         ("store", vec!["proto", "clock", "api", "task", "tls"]),
         (
             "core",
-            vec!["proto", "api", "telemetry", "topology", "routing", "store"],
+            vec![
+                "room",
+                "proto",
+                "api",
+                "telemetry",
+                "topology",
+                "routing",
+                "store",
+            ],
         ),
         (
             "platform",
             vec![
+                "room",
                 "proto",
                 "clock",
                 "http",
@@ -208,6 +224,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "controller",
             vec![
+                "room",
                 "proto",
                 "clock",
                 "http",
@@ -361,6 +378,7 @@ fn the_server_links_neither_the_benchmarks_nor_the_simulator() {
 const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
+    "room/src",
     "lib/telemetry/src/usage.rs",
     "controller/platform/src/metering/spending.rs",
     "controller/platform/src/metering/totals.rs",

@@ -166,7 +166,7 @@ pub struct ErrorResponse(Failure);
 impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response {
         let (status, slug) = match self.0.kind {
-            Kind::Failed => (StatusCode::INTERNAL_SERVER_ERROR, "failed"),
+            Kind::Failed | Kind::Unconfirmed => (StatusCode::INTERNAL_SERVER_ERROR, "failed"),
             Kind::Usage => (StatusCode::BAD_REQUEST, "bad_request"),
             Kind::NotFound => (StatusCode::NOT_FOUND, "not_found"),
             Kind::Refused => (StatusCode::CONFLICT, "refused"),

@@ -1,9 +1,8 @@
-//! The rules of moderation requests. An edge applies them too, while no controller answers.
+//! The rules of moderation requests. Edges apply them too.
 
 use std::{fmt::Display, ops::RangeInclusive, time::Duration};
 
 use longspan_proto::control;
-use serde::{Deserialize, Serialize};
 
 use crate::room_control::Permissions;
 
@@ -17,20 +16,6 @@ pub const YEAR: Duration = Duration::from_secs(366 * 24 * 3_600);
 pub const MAX_IDENTITY: usize = 256;
 /// A reason for the audit log, in bytes.
 const MAX_REASON: usize = 512;
-
-/// The `details` of a room action that moderates. An action lifts only the restrictions that its edge knew.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Details {
-    /// For the audit log.
-    pub reason: String,
-    /// The revision of the room's state at the edge.
-    pub revision: u64,
-    /// The identity's permissions there, before the action.
-    pub permissions: Permissions,
-    /// Until when the stream was stopped there, Unix ms.
-    pub stopped_until_ms: u64,
-}
 
 impl From<control::Permissions> for Permissions {
     fn from(

@@ -454,7 +454,7 @@ pub fn claim(claim: control::ClaimRequest) -> Parsed<Claim> {
         room: room("claim", &claim.tenant, &claim.room)?,
         stream: name("stream", &claim.stream)?,
         identity: claim.identity,
-        proposal: claim.proposal,
+        proposal: claim.proposal.unwrap_or_default(),
     })
 }
 

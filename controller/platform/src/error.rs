@@ -34,9 +34,9 @@ impl From<store::Error> for Error {
 impl From<RequestError> for Error {
     fn from(error: RequestError) -> Error {
         match error {
-            RequestError::NotFound { what, .. } | RequestError::Refused(what) => {
-                Error::Refused(what)
-            }
+            RequestError::NotFound { what, .. }
+            | RequestError::Refused(what)
+            | RequestError::Conflict(what) => Error::Refused(what),
             RequestError::Unavailable(why) => Error::Unavailable(why),
         }
     }

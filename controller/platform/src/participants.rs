@@ -133,7 +133,7 @@ impl Participants {
         let permissions = |identity: &str| {
             let found = restrictions.binary_search_by(|it| it.identity.as_str().cmp(identity));
             found
-                .map(|at| restrictions[at].permissions)
+                .map(|at| restrictions[at].permissions.unwrap_or_default().into())
                 .unwrap_or_default()
         };
         Ok(api::Participants::merge(

@@ -377,7 +377,7 @@ async fn store_without_writes_is_retried_with_backoff() {
     for name in ["a", "b", "c", "d", "e"] {
         let stream: Stream = name.parse().unwrap();
         let claim = Claim {
-            proposal: None,
+            proposal: Default::default(),
             session: SESSION,
             conn: None,
             edge: "hk-edge".parse().unwrap(),

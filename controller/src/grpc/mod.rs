@@ -28,12 +28,12 @@ use longspan_core::parse;
 use longspan_proto::{
     LEADER_METADATA, RETRY_METADATA,
     control::{
-        AgentJobs, AgentWorker, ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest,
-        Done, FindRecordingsRequest, FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring,
-        PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, Role,
-        RoomActions, RoomServiceReply, RoomServiceRequest, StreamKeyReply, StreamKeyRequest,
-        ToNode, TranscodesReply, TranscodesRequest, VerifyTokenReply, VerifyTokenRequest,
-        from_node, nodes_server::Nodes,
+        ActionsRecorded, AgentJobs, AgentWorker, ClaimReply, ClaimRequest, ControlRequest,
+        DecksReply, DecksRequest, FindRecordingsRequest, FoundRecordings, FromNode, HttpReply,
+        HttpRequest, Keyring, PingReply, PingRequest, RefreshKeysRequest, ReleaseReply,
+        ReleaseRequest, Role, RoomActions, RoomServiceReply, RoomServiceRequest, StreamKeyReply,
+        StreamKeyRequest, ToNode, TranscodesReply, TranscodesRequest, VerifyTokenReply,
+        VerifyTokenRequest, from_node, nodes_server::Nodes,
     },
     ids::NodeId,
 };
@@ -278,9 +278,8 @@ impl Nodes for Service {
     async fn record_actions(
         &self,
         request: Request<RoomActions>,
-    ) -> Result<Response<Done>, Status> {
-        self.recorded_actions(request).await?;
-        Ok(Response::new(Done::default()))
+    ) -> Result<Response<ActionsRecorded>, Status> {
+        self.recorded_actions(request).await.map(Response::new)
     }
 
     async fn control_room(

@@ -59,7 +59,9 @@ impl From<RequestError> for Failure {
                 let hint = near.map(|near| format!(" (did you mean {near}?)"));
                 Failure::not_found(format!("{what}{}", hint.unwrap_or_default()))
             }
-            RequestError::Refused(why) => Failure::conflict(ErrorCode::Refused, why),
+            RequestError::Refused(why) | RequestError::Conflict(why) => {
+                Failure::conflict(ErrorCode::Refused, why)
+            }
             RequestError::Unavailable(why) => Failure::unavailable(why),
         }
     }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use axum::Json;
 use longspan_api::{
     Applied, BanRequest, CreateRoomRequest, EndRequest, Mode, PageQuery, ParticipantPath,
-    ParticipantRequest, Participants, ParticipantsQuery, Permissions, PermissionsRequest,
-    Restriction, Room, RoomPath, RoomStream, RoomStreamPath, TenantQuery, Transcoding,
-    moderation::YEAR,
+    ParticipantRequest, Participants, ParticipantsQuery, PermissionsRequest, Restriction, Room,
+    RoomPath, RoomStream, RoomStreamPath, TenantQuery, Transcoding, moderation::YEAR,
 };
 use longspan_clock::unix_ms;
 use longspan_proto::{
+    control::Permissions,
     ids::{RoomName, Stream},
     time::Utc,
 };
@@ -23,8 +23,9 @@ use super::{
     rooms::{is_from_app, policy_change, view_room},
 };
 use crate::driver::Message;
-use longspan_core::state::{PolicyRequest, query};
-use longspan_platform::rooms::{CLOSED_FOR, MAX_METADATA, Moderation, STOPPED_FOR, Settings};
+use longspan_core::state::{PolicyRequest, RequestError, query};
+use longspan_platform::rooms::{CLOSED_FOR, MAX_METADATA, STOPPED_FOR, Settings};
+use longspan_room::Request;
 use longspan_store::Author;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -139,7 +140,7 @@ async fn set_policy(app: &Call, request: PolicyRequest) -> Result<(), Failure> {
     loop {
         let result = app.request(|reply| Message::SetPolicy(request.clone(), reply));
         match (result.await?, pauses.next()) {
-            (Err(why), Some(pause)) if why.is_conflict() => tokio::time::sleep(pause).await,
+            (Err(RequestError::Conflict(_)), Some(pause)) => tokio::time::sleep(pause).await,
             (result, _) => return Ok(result.map(drop)?),
         }
     }
@@ -224,7 +225,7 @@ pub async fn stop_stream(
     Ok(Json(
         app.services()?
             .rooms
-            .stop_stream(&room, &stream, stopped_for, &author)
+            .moderate(&room, Request::Stop(stream, stopped_for), &author)
             .await?,
     ))
 }
@@ -265,7 +266,7 @@ pub async fn list_restrictions(
         identity: it.identity,
         removed_ms: Some(it.removed_ms).filter(|ms| *ms > 0),
         banned_until_ms: Some(it.banned_until_ms).filter(|ms| *ms > 0),
-        permissions: it.permissions,
+        permissions: it.permissions.unwrap_or_default().into(),
     });
     Ok(Json(paging.cut(all.collect(), |restriction| {
         restriction.identity.clone()
@@ -285,7 +286,7 @@ pub async fn remove_participant(
     Body(body): Body<ParticipantRequest>,
 ) -> Reply<Applied> {
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
-    moderate(&app, &room, &path, Moderation::Remove, author).await
+    moderate(&app, &room, Request::Remove(path.identity.clone()), author).await
 }
 
 /// Ban a participant
@@ -300,8 +301,11 @@ pub async fn ban_participant(
     Body(body): Body<BanRequest>,
 ) -> Reply<Applied> {
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
-    let ban = Moderation::Ban(seconds("ttl_s", body.ttl_s, SECOND, YEAR)?);
-    moderate(&app, &room, &path, ban, author).await
+    let ban = Request::Ban(
+        path.identity.clone(),
+        seconds("ttl_s", body.ttl_s, SECOND, YEAR)?,
+    );
+    moderate(&app, &room, ban, author).await
 }
 
 /// Lift a participant's ban and removal
@@ -316,7 +320,7 @@ pub async fn unban_participant(
     Body(body): Body<ParticipantRequest>,
 ) -> Reply<Applied> {
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
-    moderate(&app, &room, &path, Moderation::Unban, author).await
+    moderate(&app, &room, Request::Unban(path.identity.clone()), author).await
 }
 
 /// Allow or forbid a participant to publish audio, video and messages
@@ -341,26 +345,20 @@ pub async fn set_permissions(
             "nothing to change: set audio, video, messages or reset",
         ));
     }
-    let permit = Moderation::Permit(permissions, body.reset);
-    moderate(&app, &room, &path, permit, app.author(None, None)?).await
+    let permit = Request::Permit(path.identity.clone(), permissions, body.reset);
+    moderate(&app, &room, permit, app.author(None, None)?).await
 }
 
-async fn moderate(
-    app: &Call,
-    room: &RoomName,
-    path: &ParticipantPath,
-    moderation: Moderation,
-    author: Author,
-) -> Reply<Applied> {
-    check_identity(&path.identity)?;
+async fn moderate(app: &Call, room: &RoomName, request: Request, author: Author) -> Reply<Applied> {
+    check_identity(request.identity().unwrap_or_default())?;
     // A misspelt room or a forgotten tenant must not look like a success. A ban may outlast its room.
-    if !matches!(moderation, Moderation::Unban) {
+    if !matches!(request, Request::Unban(_)) {
         view_room(app, room.clone()).await?;
     }
     Ok(Json(
         app.services()?
             .rooms
-            .moderate(room, &path.identity, moderation, &author)
+            .moderate(room, request, &author)
             .await?,
     ))
 }

@@ -3,7 +3,8 @@
 use longspan_clock::unix_ms;
 use longspan_core::state::query;
 use longspan_proto::control::{
-    Permissions, Restriction, RoomAction, RoomActions, StoppedStream, room_action::Change,
+    ActionsRecorded, Permissions, Restriction, RoomAction, RoomActions, StoppedStream,
+    room_action::Change,
 };
 use longspan_tests::{eventually, within};
 use serde_json::{Value, json};
@@ -34,7 +35,7 @@ fn ban(identity: &str, at_ms: u64) -> RoomAction {
         identity: identity.into(),
         removed_ms: at_ms,
         banned_until_ms: u64::MAX,
-        permissions: None,
+        ..Restriction::default()
     };
     action(
         &format!("ban {identity}"),
@@ -66,8 +67,22 @@ fn set_audio(identity: &str, audio: bool, at_ms: u64, revision: u64) -> RoomActi
 impl Running {
     async fn try_deliver(&self, actions: Vec<RoomAction>) -> bool {
         let (mut nodes, node) = (client(&self.grpc).await, "bj-relay-1".into());
-        let reply = nodes.record_actions(RoomActions { node, actions });
+        let reply = nodes.record_actions(RoomActions {
+            node,
+            actions,
+            is_awaited: false,
+        });
         within("a reply", reply).await.is_ok()
+    }
+
+    async fn await_action(&self, action: RoomAction) -> ActionsRecorded {
+        let (mut nodes, node) = (client(&self.grpc).await, "bj-edge-1".into());
+        let reply = nodes.record_actions(RoomActions {
+            node,
+            actions: vec![action],
+            is_awaited: true,
+        });
+        within("a reply", reply).await.unwrap().into_inner()
     }
 
     /// Also waits until the state has the result, by a change that does.
@@ -132,8 +147,50 @@ async fn an_action_counts_once_and_invalid_ones_block_nothing() {
         .succeed("/rooms/math/participants/bob/unban", json!({}))
         .await;
     controller.deliver(batch).await;
-    assert_eq!(controller.count_stored("/identities/", "").await, 0);
+    assert!(controller.restricted().await.is_empty());
     assert_eq!(controller.count_stored("/audit/", "user:ms-li").await, 1);
+    controller
+        .succeed("/participants/erase", json!({"identity": "bob"}))
+        .await;
+    assert_eq!(controller.count_stored("/identities/", "").await, 0);
+}
+
+#[tokio::test]
+async fn a_late_end_does_not_close_a_room_that_was_created_again_while_it_was_open() {
+    let controller = Running::embedded().await;
+    controller.succeed("/rooms", json!({"room": "math"})).await;
+    let at_ms = unix_ms() + 1;
+    eventually("a later time", async || unix_ms() > at_ms).await;
+    controller.succeed("/rooms", json!({"room": "math"})).await;
+    let end = action("end", at_ms, Change::End(at_ms + HOUR_MS));
+    assert!(
+        controller
+            .await_action(end)
+            .await
+            .refusal
+            .contains("is over")
+    );
+    assert_eq!(controller.get("/api/v1/rooms/math").await["closed"], false);
+    assert_eq!(controller.count_stored("/audit/", "user:ms-li").await, 1);
+}
+
+#[tokio::test]
+async fn a_ban_names_an_edge_out_of_contact_that_does_not_serve_its_room() {
+    let controller = Running::embedded().await;
+    controller.succeed("/rooms", json!({"room": "math"})).await;
+    drop(Node::edge(&controller.grpc, "hk-edge-1").await);
+    let unreached = async || {
+        let path = "/api/v1/rooms/math/participants/eve/ban";
+        controller.post(path, json!({"ttl_s": 60})).await.1["unreached"][0]["edge"] == "hk-edge-1"
+    };
+    eventually("the edge is missed", unreached).await;
+    let reply = controller.await_action(ban("bob", unix_ms())).await;
+    assert!(reply.is_checked && reply.refusal.is_empty(), "{reply:?}");
+    assert_eq!(Vec::from_iter(reply.unreached.keys()), ["hk-edge-1"]);
+    let reply = controller
+        .await_action(set_audio("ann", false, unix_ms(), 0))
+        .await;
+    assert!(reply.is_checked && reply.unreached.is_empty(), "{reply:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,6 +269,7 @@ async fn an_end_or_a_stop_spares_a_later_class() {
             stream: "screen".into(),
             stopped_ms: at_ms,
             until_ms,
+            decisions: Vec::new(),
         };
         [Change::Stop(stop), Change::End(until_ms)].map(|change| RoomAction {
             room: room.into(),

@@ -1,11 +1,12 @@
 //! What a room's control means for one user: whether a session may begin or continue, and what it may publish. Pure.
 
 use longspan_proto::{
-    control::{Restriction, RoomControl},
+    control::RoomControl,
     ids::Stream,
     own_stream::{is_own, stream_of},
     user_token::Role,
 };
+use longspan_room::restriction::find as restriction;
 
 use crate::{
     auth::{Access, Denied},
@@ -30,15 +31,6 @@ pub struct Rights {
     pub video: bool,
     /// Messages, as far as the token's grants go.
     pub messages: bool,
-}
-
-/// What applies to an identity in place of its tokens.
-pub fn restriction<'a>(control: &'a RoomControl, identity: &str) -> Option<&'a Restriction> {
-    let all = &control.restrictions;
-    all.get(
-        all.binary_search_by(|it| it.identity.as_str().cmp(identity))
-            .ok()?,
-    )
 }
 
 impl Marks {
@@ -139,7 +131,7 @@ pub fn check(
 #[cfg(test)]
 mod tests {
     use longspan_proto::{
-        control::{Permissions, StoppedStream},
+        control::{Permissions, Restriction, StoppedStream},
         ids::{RoomName, Tenant},
     };
 
@@ -170,7 +162,7 @@ mod tests {
             identity: "anna".into(),
             removed_ms: 5_000,
             banned_until_ms: 9_000,
-            permissions: None,
+            ..Restriction::default()
         });
         let check = |identity, issued_ms, now_ms| {
             check(&control, &student(identity, issued_ms), None, now_ms)
@@ -272,6 +264,7 @@ mod tests {
             stream: "teacher".into(),
             stopped_ms: 2,
             until_ms: 2,
+            decisions: Vec::new(),
         };
         let stopped = RoomControl {
             stopped: vec![stop],

@@ -13,7 +13,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, join_all},
+};
 use longspan_proto::control::{
     self, JobStatus, JobStatuses, Publication, RecorderReport, StoredRecording, Witness, job::Task,
 };
@@ -37,6 +40,8 @@ const MAX_REPORTED: usize = 10_000;
 /// How long an ephemeral edge that stops waits for its jobs to move. With its users' time that fits the service's 90 s.
 // limit: time for an ephemeral edge to hand over its jobs | node: none | The edge exits with 1, and its disk must be kept
 const HAND_OVER: Duration = Duration::from_secs(50);
+/// How long it then waits to hand over the rest of what only it knows. The controller collects usage every 10 s.
+const LAST_REPORTS: Duration = Duration::from_secs(15);
 /// The time in which an edge's load reaches the others.
 const ANNOUNCEMENT: Duration = Duration::from_secs(4);
 const HAND_OVER_CHECK: Duration = Duration::from_millis(100);
@@ -58,6 +63,7 @@ pub struct Jobs {
     /// It has spools of an earlier run, and no controller has sent their jobs yet.
     awaits_jobs: AtomicBool,
     is_unfinished: AtomicBool,
+    last_reports: Mutex<Vec<(&'static str, BoxFuture<'static, bool>)>>,
 }
 
 struct Running {
@@ -183,7 +189,31 @@ impl Jobs {
             .store(timeout(limit, moved).await.is_err(), Relaxed);
     }
 
-    /// Whether the [hand-over](Jobs::hand_over) has failed.
+    /// Adds something that an ephemeral edge has to hand over when its sessions have ended. `report` says whether it has.
+    pub fn report_last(&self, what: &'static str, report: BoxFuture<'static, bool>) {
+        self.last_reports.lock().push((what, report));
+    }
+
+    /// For an ephemeral edge whose sessions have ended. Without a controller there is nothing to wait for.
+    pub async fn send_last_reports(&self, has_controller: bool) {
+        let mut reports = std::mem::take(&mut *self.last_reports.lock());
+        reports.retain(|_| self.is_ephemeral.load(Relaxed));
+        let limit = LAST_REPORTS * u32::from(has_controller && !self.is_unfinished());
+        let mut sent = Vec::new();
+        for (what, report) in reports {
+            sent.push(timeout(limit, report).map(move |result| (what, result == Ok(true))));
+        }
+        for (what, _) in join_all(sent)
+            .await
+            .into_iter()
+            .filter(|(_, is_sent)| !is_sent)
+        {
+            tracing::warn!("this edge stops with the only copy of {what}");
+            self.is_unfinished.store(true, Relaxed);
+        }
+    }
+
+    /// Whether the [hand-over](Jobs::hand_over) or a [last report](Jobs::report_last) has failed.
     pub fn is_unfinished(&self) -> bool {
         self.is_unfinished.load(Relaxed)
     }
@@ -470,6 +500,25 @@ mod tests {
             jobs.assign(all, &TaskTracker::new(), |_| Vec::new());
             jobs.hand_over(has_successor).await;
             assert_eq!((start.elapsed(), jobs.is_unfinished()), (waited, fails));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_ephemeral_edge_fails_unless_its_last_reports_are_sent() {
+        for (is_ephemeral, has_controller, is_sent, fails) in [
+            (true, true, true, false),
+            (true, true, false, true),
+            (true, false, true, true),
+            (false, false, false, false),
+        ] {
+            let jobs = Jobs::default();
+            jobs.set_ephemeral(is_ephemeral);
+            jobs.report_last(
+                "usage",
+                sleep(LAST_REPORTS / 2).map(move |()| is_sent).boxed(),
+            );
+            jobs.send_last_reports(has_controller).await;
+            assert_eq!(jobs.is_unfinished(), fails);
         }
     }
 

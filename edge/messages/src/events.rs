@@ -10,7 +10,10 @@ use std::{
     collections::HashMap,
     io,
     path::PathBuf,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -44,6 +47,8 @@ pub(crate) struct Events {
     rooms: Weak<Rooms>,
     reporters: Mutex<Reporters>,
     reporting: TaskTracker,
+    /// The edge has stopped before some room's journal had them.
+    pub has_unreported: AtomicBool,
     /// Locked before anything else, and only on threads that may block.
     files: Option<Mutex<Files>>,
 }
@@ -64,6 +69,7 @@ impl Events {
             rooms: Arc::downgrade(rooms),
             reporters: Mutex::default(),
             reporting: TaskTracker::new(),
+            has_unreported: AtomicBool::new(false),
             files: files.map(Mutex::new),
         });
         for (id, stored) in found.unwrap_or_default() {
@@ -157,7 +163,7 @@ impl Events {
         tokio::select! {
             biased;
             () = finished => {}
-            () = stopped => {}
+            () = stopped => self.has_unreported.store(true, Relaxed),
             () = room.report() => {}
         }
     }

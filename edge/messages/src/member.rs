@@ -94,6 +94,8 @@ pub struct Member {
     connected_at: Time,
     last_received: Time,
     last_ping: Time,
+    /// The first ping since then. Silence counts only after it, since this process may have been paused.
+    first_ping: Time,
     rate: Rate,
     unanswered: usize,
     errors: u32,
@@ -170,6 +172,7 @@ impl Member {
             connected_at: now,
             last_received: now,
             last_ping: now,
+            first_ping: now,
             rate: Rate::new(limits.rate, limits.burst),
             unanswered: 0,
             errors: 0,
@@ -560,7 +563,7 @@ impl Member {
     /// When to call [`Member::handle_timeout`] and [`Member::poll`].
     pub fn poll_timeout(&self) -> Time {
         let last_contact = self.last_received.max(self.last_ping) + self.limits.keepalive;
-        let next = last_contact.min(self.last_received + self.limits.idle);
+        let next = last_contact.min(self.idle_at().unwrap_or(last_contact));
         match &self.phase {
             Phase::New => next.min(self.connected_at + self.limits.hello),
             Phase::Joining(hello) if !hello.is_reported => next.min(hello.since + self.limits.join),
@@ -568,21 +571,35 @@ impl Member {
         }
     }
 
+    /// When it is closed for its silence.
+    fn idle_at(&self) -> Option<Time> {
+        let Limits {
+            idle, keepalive, ..
+        } = self.limits;
+        let is_pinged = self.first_ping > self.last_received;
+        is_pinged.then(|| {
+            (self.last_received + idle)
+                .max(self.first_ping + keepalive.min(idle.saturating_sub(keepalive)))
+        })
+    }
+
     /// Handles timeouts and keepalive.
     pub fn handle_timeout(&mut self, now: Time) -> Vec<Action> {
-        let silent = now.saturating_since(self.last_received);
         if matches!(self.phase, Phase::New)
             && now.saturating_since(self.connected_at) >= self.limits.hello
         {
             let message = format!("no hello within {} s", self.limits.hello.as_secs());
             return vec![self.close(CLOSE_POLICY, "hello_timeout", message)];
         }
-        if silent >= self.limits.idle {
+        if self.idle_at().is_some_and(|at| at <= now) {
             let message = format!("no data received for {} s", self.limits.idle.as_secs());
             return vec![self.close(CLOSE_POLICY, "idle", message)];
         }
         let last = self.last_received.max(self.last_ping);
         if now.saturating_since(last) >= self.limits.keepalive {
+            if self.first_ping <= self.last_received {
+                self.first_ping = now;
+            }
             self.last_ping = now;
             return vec![Action::Ping];
         }

@@ -67,6 +67,7 @@ pub struct Messages {
     context: Arc<Context>,
     hubs: Arc<Hubs>,
     next_key: AtomicU64,
+    events: Arc<Events>,
 }
 
 /// Why a member cannot connect here.
@@ -108,7 +109,10 @@ impl Messages {
         let hubs = Arc::<Hubs>::default();
         let erasures =
             (rooms.node).queries_for(|request| matches!(request, Request::EraseViews(_)));
-        let erase = essential("view erasure", erase_views(erasures, hubs.clone(), events));
+        let erase = essential(
+            "view erasure",
+            erase_views(erasures, hubs.clone(), events.clone()),
+        );
         (rooms.tasks).spawn(rooms.stop.clone().run_until_cancelled_owned(erase));
         let known = Arc::downgrade(&hubs);
         let send = move |envelope| {
@@ -121,6 +125,7 @@ impl Messages {
             context: Arc::new(Context::new(rooms.clone(), limits)),
             hubs,
             next_key: AtomicU64::new(1),
+            events,
         });
         let weak = Arc::downgrade(&messages);
         rooms.seats.set_source(Arc::new(move |seat, is_held| {
@@ -141,6 +146,11 @@ impl Messages {
             }));
         }
         messages
+    }
+
+    /// For an edge whose tasks have ended: whether the rooms' journals have all its joins and leaves.
+    pub fn has_reported_events(&self) -> bool {
+        !self.events.has_unreported.load(Ordering::Relaxed)
     }
 
     /// Admits a member and serves its WebSocket. `socket`: the connection, if the room's hub may write to it

@@ -343,6 +343,10 @@ fn a_silent_connection_is_pinged_and_closed() {
     assert!(later(&mut test, 19).is_empty());
     assert_eq!(later(&mut test, 1), [json!("ping")]);
     assert_eq!(later(&mut test, 40)[0]["slug"], "idle");
+
+    let mut paused = Fixture::joined(Limits::default(), Grants::All);
+    assert_eq!(later(&mut paused, 600), [json!("ping")]);
+    assert_eq!(later(&mut paused, 20)[0]["slug"], "idle");
 }
 
 #[test]

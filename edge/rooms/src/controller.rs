@@ -7,7 +7,7 @@ use longspan_access::CONTROLLER_WAIT;
 use longspan_proto::{
     control::{
         AgentJobs, AgentWorker, ControlRequest, DecksReply, DecksRequest, FindRecordingsRequest,
-        FoundRecordings, HttpReply, HttpRequest, RoomActions, RoomServiceReply, RoomServiceRequest,
+        FoundRecordings, HttpReply, HttpRequest, RoomServiceReply, RoomServiceRequest,
     },
     ids::RoomName,
 };
@@ -17,9 +17,9 @@ use tokio::time::timeout;
 use crate::room::Room;
 
 /// How long a controller has for a request that the edge could serve itself. `longspan-client` gives an edge 8 s.
-const MODERATION_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const MODERATION_WAIT: Duration = Duration::from_secs(5);
 
-/// Whether this edge may decide room actions.
+/// Whether this edge may decide room actions without a controller.
 pub fn may_act(node: &Handle) -> bool {
     let known = node.knowledge();
     known.age.is_some() && !known.max_age.is_zero()
@@ -44,16 +44,9 @@ pub fn administer<'a>(
         }
         let in_order = async {
             room.known(CONTROLLER_WAIT).await;
-            let earlier = &RoomActions {
-                node: node.id().to_string(),
-                actions: node.actions(room.name()),
-            };
-            // Otherwise a ban that is recorded later would undo this unban.
-            if request.method != "GET" && !earlier.actions.is_empty() {
-                node.request(|mut session| async move {
-                    session.client.record_actions(earlier.clone()).await
-                })
-                .await?;
+            // Otherwise the stop of a recording could overtake its start.
+            if request.method != "GET" {
+                node.record_actions(room.name(), None).await?;
             }
             sent.await
         };

@@ -7,7 +7,7 @@
 //! * [`Rooms::authorize`] applies `longspan-access` and the room's limits. Its [`Permit`] says when the session ends.
 //! * A [`Room`] has its state from the controllers, and its [`roster`].
 //! * Users who are to be served elsewhere: [`steering`], [`drain`] and [`cdn`].
-//! * While no controller answers: [`moderation`], and the [`survey`] of a room's other edges.
+//! * A teacher's [`moderation`], and the [`survey`] of a room's other edges.
 //! * What each user costs and gets: [`metrics`] and [`sessions`].
 
 mod authorize;

@@ -53,6 +53,8 @@ pub struct Room {
     /// Both in bit/s, between the last two sweeps.
     pub(crate) bps: AtomicU64,
     pub(crate) roster: Mutex<Roster>,
+    /// Held from reading the room's counts or its state until they are reported or changed.
+    pub(crate) turn: Mutex<()>,
     pub(crate) is_large: AtomicBool,
     /// Counts changes of the paths on which its streams arrive.
     changes: watch::Sender<u64>,
@@ -137,6 +139,7 @@ impl Room {
             speakers: Mutex::default(),
             bps: AtomicU64::new(0),
             roster: Mutex::default(),
+            turn: Mutex::default(),
             is_large: AtomicBool::new(false),
             changes: watch::Sender::new(0),
             arrivals: Mutex::default(),
@@ -351,7 +354,9 @@ impl CountGuard {
     }
 
     fn report(&self) {
-        let Room { watch, .. } = &*self.room;
+        let Room { watch, turn, .. } = &*self.room;
+        // Otherwise a thread with older counts could report last.
+        let _turn = turn.lock();
         watch.set_counts(self.room.viewers(), self.room.members());
     }
 }

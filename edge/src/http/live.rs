@@ -18,7 +18,8 @@ use longspan_streams::{
     rare,
     subscribe::Selection,
 };
-use tokio::{sync::mpsc, time::timeout};
+use longspan_task::silence::timeout;
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{

@@ -1,4 +1,5 @@
-//! The operations of `/api/v1/rooms/ROOM/…` that an edge serves itself while no controller answers.
+//! The operations of `/api/v1/rooms/ROOM/…` that an edge serves itself: moderation always, and the others while no
+//! controller answers.
 
 use std::time::Duration;
 
@@ -8,7 +9,6 @@ use axum::{
     http::{Method, StatusCode, Uri},
     response::{IntoResponse, Response},
 };
-use longspan_access::control::restriction;
 use longspan_api::{
     self as api, BanRequest, EndRequest, PageQuery, ParticipantRequest, PermissionsRequest,
     TenantQuery,
@@ -20,9 +20,11 @@ use longspan_clock::unix_ms;
 use longspan_proto::{
     control::Permissions,
     ids::{Generation, Stream},
+    version::CURRENT,
 };
 use longspan_recording::RecordError;
-use longspan_rooms::{Room, moderation::Moderation, roster::Target, survey::Question};
+use longspan_room::{Request as Moderation, restriction};
+use longspan_rooms::{Room, moderation::ModerationError, roster::Target, survey::Question};
 use serde::de::DeserializeOwned;
 
 use super::error::ApiError;
@@ -46,6 +48,10 @@ pub(super) struct Request<'a> {
 
 fn bad(why: impl ToString) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, "bad_request", why.to_string())
+}
+
+fn refused(why: String) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, "refused", why)
 }
 
 fn unavailable(why: String) -> ApiError {
@@ -72,6 +78,21 @@ impl Request<'_> {
         Some((target, restricts))
     }
 
+    /// Whether it becomes a room action, also while there is a controller.
+    pub fn is_moderation(&self) -> bool {
+        self.method == Method::POST
+            && match self.parts() {
+                // The previous release has no action for it.
+                ("participants", _, "unban") => {
+                    self.shared.rooms.node.backbone_version() >= CURRENT
+                }
+                ("participants", _, "remove" | "ban" | "permissions")
+                | ("streams", _, "stop")
+                | ("end", "", "") => true,
+                _ => false,
+            }
+    }
+
     /// The kind of object, its name and the verb. An identity may contain a slash.
     fn parts(&self) -> (&str, &str, &str) {
         let (kind, rest) = self
@@ -93,18 +114,19 @@ impl Request<'_> {
         let response = match (self.method.as_str(), kind, name, verb) {
             ("GET", "", "", "") => Json(self.view().await).into_response(),
             ("GET", "participants", "", "") => Json(self.participants().await?).into_response(),
-            ("POST", "participants", _, "remove" | "ban" | "permissions") => {
+            ("POST", "participants", _, "remove" | "ban" | "unban" | "permissions")
+                if self.is_moderation() =>
+            {
                 self.restrict(name, verb).await?
             }
             ("POST", "streams", _, "stop") => {
                 let (stream, (time, reason)) =
                     (Stream::new(name).map_err(bad)?, self.ending(STOPPED_FOR)?);
-                self.act(vec![Moderation::Stop(stream, time)], reason)
-                    .await?
+                self.act(Moderation::Stop(stream, time), reason).await?
             }
             ("POST", "end", "", "") => {
                 let (time, reason) = self.ending(CLOSED_FOR)?;
-                self.act(vec![Moderation::End(time)], reason).await?
+                self.act(Moderation::End(time), reason).await?
             }
             ("POST", "recordings", "", "start" | "stop") => {
                 Json(self.record(verb).await?).into_response()
@@ -116,15 +138,20 @@ impl Request<'_> {
 
     async fn restrict(&self, identity: &str, verb: &str) -> Result<Response, ApiError> {
         check_identity(identity).map_err(bad)?;
-        let (moderations, reason) = match verb {
-            "remove" => {
-                let ParticipantRequest { reason, .. } = self.body()?;
-                (vec![Moderation::Remove(identity, None)], reason)
-            }
+        let identity = identity.to_owned();
+        let (moderation, reason) = match verb {
+            "remove" => (
+                Moderation::Remove(identity),
+                self.body::<ParticipantRequest>()?.reason,
+            ),
+            "unban" => (
+                Moderation::Unban(identity),
+                self.body::<ParticipantRequest>()?.reason,
+            ),
             "ban" => {
                 let BanRequest { ttl_s, reason, .. } = self.body()?;
                 let time = seconds("ttl_s", ttl_s, Duration::from_secs(1), YEAR).map_err(bad)?;
-                (vec![Moderation::Remove(identity, Some(time))], reason)
+                (Moderation::Ban(identity, time), reason)
             }
             _ => {
                 let PermissionsRequest {
@@ -133,31 +160,20 @@ impl Request<'_> {
                     messages,
                     reset,
                 } = self.body()?;
-                let (new, none) = (
-                    Permissions {
-                        audio,
-                        video,
-                        messages,
-                    },
-                    Permissions::default(),
-                );
-                if new == none && !reset {
+                let new = Permissions {
+                    audio,
+                    video,
+                    messages,
+                };
+                if new == Permissions::default() && !reset {
                     return Err(bad(
                         "nothing to change: set audio, video, messages or reset",
                     ));
                 }
-                let steps = [reset.then_some(none), (new != none).then_some(new)];
-                (
-                    steps
-                        .into_iter()
-                        .flatten()
-                        .map(|it| Moderation::Permit(identity, it))
-                        .collect(),
-                    None,
-                )
+                (Moderation::Permit(identity, new, reset), None)
             }
         };
-        self.act(moderations, reason).await
+        self.act(moderation, reason).await
     }
 
     async fn record(&self, verb: &str) -> Result<api::Recording, ApiError> {
@@ -167,7 +183,7 @@ impl Request<'_> {
             _ => recorder.stop_recording(self.room, self.actor).await,
         };
         recording.map_err(|error| match error {
-            RecordError::Refused(why) => ApiError::new(StatusCode::CONFLICT, "refused", why),
+            RecordError::Refused(why) => refused(why),
             RecordError::Unavailable(why) => unavailable(why),
         })
     }
@@ -180,12 +196,16 @@ impl Request<'_> {
 
     async fn act(
         &self,
-        moderations: Vec<Moderation<'_>>,
+        moderation: Moderation,
         reason: Option<String>,
     ) -> Result<Response, ApiError> {
         let reason = moderation::reason(&reason.unwrap_or_default()).map_err(bad)?;
-        let applied = (self.shared.rooms).moderate(self.room, self.actor, moderations, &reason);
-        Ok(Json(applied.await.map_err(unavailable)?).into_response())
+        let applied = (self.shared.rooms).moderate(self.room, self.actor, moderation, &reason);
+        let applied = applied.await.map_err(|error| match error {
+            ModerationError::Refused(why) => refused(why),
+            ModerationError::Unavailable(why) => unavailable(why),
+        });
+        Ok(Json(applied?).into_response())
     }
 
     async fn participants(&self) -> Result<api::Participants, ApiError> {
@@ -202,8 +222,8 @@ impl Request<'_> {
         let (answers, unreached) = self.shared.rooms.survey(self.room, &question).await;
         let state = self.room.state().borrow().clone().unwrap_or_default();
         let permissions = |identity: &str| {
-            let own =
-                (state.control.as_ref()).and_then(|it| restriction(it, identity)?.permissions);
+            let own = (state.control.as_ref())
+                .and_then(|it| restriction::find(it, identity)?.permissions);
             own.unwrap_or_default().into()
         };
         let pages = answers

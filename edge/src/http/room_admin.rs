@@ -27,9 +27,10 @@ pub(super) const MAX_BODY: usize = 16 << 10;
 
 /// Moderate a room
 ///
-/// With a token that has `video.roomAdmin`, sends a request to the operator API and returns its response. All
-/// operations with the role `room_admin` are available, such as `POST participants/IDENTITY/remove` and `POST end`.
-/// While no controller answers, the edge serves those that a class needs, and the others get 503.
+/// With a token that has `video.roomAdmin`, all operations of the operator API with the role `room_admin` are
+/// available, such as `POST participants/IDENTITY/remove` and `POST end`.
+/// The edge enforces a moderation at once. While no controller answers, it also serves the other operations that a
+/// class needs, and the rest get 503.
 #[utoipa::path(post, path = "/api/v1/rooms/{room}/{*operation}", operation_id = "moderate_room", tag = "rooms",
     params(
         ("room" = String, Path, description = "Room name"),
@@ -94,7 +95,7 @@ pub(super) async fn forward(
             .check_rank(&room, (local.actor, rank), target, restricts))
         .await?;
     }
-    if controller::acts_at_once(node)
+    if (local.is_moderation() || controller::acts_at_once(node))
         && let Some(response) = local.serve().await?
     {
         return Ok(response);

@@ -6,15 +6,16 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use longspan_clock::unix_ms;
 use longspan_jobs::Jobs;
-use longspan_proto::control::{Publication, Witness, answer::Reply, query::Request};
+use longspan_proto::control::{Publication, Witness, answer::Reply, job::Task, query::Request};
 use longspan_relay::{
     forward::Gate,
     node::{Handle, Verb},
     pools::Pool,
 };
-use longspan_rooms::{Rooms, clock::Clock};
-use tokio::time::{sleep, timeout};
+use longspan_rooms::{Room, Rooms, clock::Clock};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
@@ -28,6 +29,9 @@ use crate::{
 
 /// How long another edge may take to send a key frame request.
 const KEY_FRAME_CALL: Duration = Duration::from_secs(2);
+/// How long an edge that stops waits to be asked about its recorded streams. The controller does so within a second.
+const WITNESS_WAIT: Duration = Duration::from_secs(3);
+const WITNESS_CHECK: Duration = Duration::from_millis(250);
 
 /// How long viewers have to request again after a handover has ended their stream. They are redirected then.
 const REDIRECTS: Duration = Duration::from_secs(1);
@@ -81,7 +85,7 @@ impl Streams {
         }
     }
 
-    /// Answers the controller and forwards key frame requests to publishers, until the edge stops.
+    /// Forwards key frame requests and demands to publishers, until the edge stops.
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let key_frames = async {
@@ -95,27 +99,47 @@ impl Streams {
                     let _ = timeout(KEY_FRAME_CALL, served).await;
                 }
             };
-            let queries = async {
-                let mut queries = self.node.queries();
-                while let Some(query) = queries.recv().await {
-                    query.responder.reply(match query.request {
-                        Request::Jobs(jobs) => {
-                            let published = |witness: &_| self.published(witness);
-                            Reply::Jobs(self.jobs.assign(jobs, &self.tasks, published))
-                        }
-                        request => self.rooms.answer(request),
-                    });
-                }
-            };
-            let all = async {
-                tokio::join!(
-                    key_frames,
-                    self.publications.demands.run(&self.node),
-                    queries
-                )
-            };
+            let all = async { tokio::join!(key_frames, self.publications.demands.run(&self.node)) };
             self.stop.run_until_cancelled(all).await;
         })
+    }
+
+    /// Answers the controller, until it is dropped. Once the edge stops, it only says what it has published.
+    pub fn answer_controller(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut queries = self.node.queries();
+            while let Some(query) = queries.recv().await {
+                let is_stopped = self.stop.is_cancelled();
+                query.responder.reply(match query.request {
+                    Request::Jobs(mut jobs) => {
+                        jobs.jobs
+                            .retain(|it| !is_stopped || matches!(it.task, Some(Task::Witness(_))));
+                        let published = |witness: &_| self.published(witness);
+                        Reply::Jobs(self.jobs.assign(jobs, &self.tasks, published))
+                    }
+                    _ if is_stopped => Reply::Error("it is stopping".into()),
+                    request => self.rooms.answer(request),
+                });
+            }
+        })
+    }
+
+    /// To be called before the edge stops. The result waits until the controller has learnt where its recorded streams have
+    /// ended. That would otherwise take them for cut off, and keep their recordings open.
+    pub fn witnessed(&self) -> impl Future<Output = ()> + use<'_> {
+        let is_recorded = |room: Arc<Room>| room.with_control(|it| !it.recording.is_empty());
+        let mut rooms = self.rooms.names();
+        rooms.retain(|name| self.rooms.find(name).is_some_and(is_recorded));
+        let since_ms = unix_ms().saturating_sub(WITNESS_WAIT.as_millis() as u64);
+        let is_due = move || {
+            self.node.has_controller() && self.publications.history.awaits_witness(&rooms, since_ms)
+        };
+        async move {
+            let deadline = Instant::now() + WITNESS_WAIT;
+            while is_due() && Instant::now() < deadline {
+                sleep(WITNESS_CHECK).await;
+            }
+        }
     }
 
     /// How far the wanted generations have come that were published here.

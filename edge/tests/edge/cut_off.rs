@@ -422,6 +422,9 @@ async fn a_teacher_moderates_the_students_of_another_edge() {
     act("/participants/7b%2Fbob/ban", json!({"ttl_s": 3600})).await;
     within("bob leaves", of_bob.ended()).await;
     there.assert_refuses(&bob, None, "banned").await;
+    act("/participants/7b%2Fbob/unban", json!({})).await;
+    drop(there.admit(&bob, None).await.unwrap());
+    act("/participants/7b%2Fbob/ban", json!({"ttl_s": 3600})).await;
 
     for (operation, body, status) in [
         ("/participants/anna/ban", json!({"ttl_s": 0}), 400),
@@ -429,7 +432,7 @@ async fn a_teacher_moderates_the_students_of_another_edge() {
         ("/participants/anna/remove", json!({"reason": "a\nb"}), 400),
         ("/end", json!({"colour": "red"}), 400),
         ("/end?tenant=south", json!({}), 403),
-        ("/participants/anna/unban", json!({}), 503),
+        ("/messages", json!({"topic": "notice"}), 503),
     ] {
         here.administer(operation, body, status).await;
     }

@@ -278,6 +278,7 @@ async fn a_stream_that_the_controllers_forget_is_available_while_its_frames_arri
     publisher.video_frame(0, true);
     let mut first = Viewer::open(&backbone).await;
     first.video_frame().await;
+    let generation = publisher.catalog_track.id().generation;
     let publishing = AbortOnDropHandle::new(tokio::spawn(async move {
         let mut ticks = interval(Duration::from_millis(10));
         for second in 1.. {
@@ -285,6 +286,11 @@ async fn a_stream_that_the_controllers_forget_is_available_while_its_frames_arri
             publisher.video_frame(second * 1_000, true);
         }
     }));
+    // An edge shows the streams that it holds itself, so this makes it one that only receives the frames.
+    let (room, stream) = teacher();
+    (backbone.edge.node().release(&room, &stream, generation))
+        .await
+        .unwrap();
     backbone.controller.fail();
     let mut state = backbone
         .edge
@@ -294,7 +300,11 @@ async fn a_stream_that_the_controllers_forget_is_available_while_its_frames_arri
         .unwrap()
         .state();
     let is_forgotten = state.wait_for(|it| it.as_ref().is_some_and(|it| it.streams.is_empty()));
-    drop(is_forgotten.await.unwrap());
+    drop(
+        within("the stream is forgotten", is_forgotten)
+            .await
+            .unwrap(),
+    );
 
     Viewer::open(&backbone).await.video_frame().await;
     // HLS has a subscription of its own.

@@ -135,7 +135,7 @@ impl World {
                 let request = self.next_local;
                 hub.proposals.insert(request, id);
                 self.schedule_hub(node, self.now + REQUEST_TIMEOUT, HubEvent::Timeout(request));
-                self.send_claim(node, Requester::Proposal(request), claimant, Some(proposal));
+                self.send_claim(node, Requester::Proposal(request), claimant, proposal);
             }
             Output::Release(room, stream, generation) => {
                 self.send_release(node, room, stream, generation)

@@ -56,7 +56,12 @@ impl World {
             }
         } else if self.nodes[node].control.welcomed {
             self.streams[stream].claiming = true;
-            self.send_claim(node, Requester::Publisher(stream), claimant, None);
+            self.send_claim(
+                node,
+                Requester::Publisher(stream),
+                claimant,
+                Proposal::default(),
+            );
         } else {
             self.retry_claim(stream);
         }
@@ -67,7 +72,7 @@ impl World {
         node: usize,
         requester: Requester,
         claimant: Claimant,
-        proposal: Option<Proposal>,
+        proposal: Proposal,
     ) {
         let claim = state::Claim {
             session: self.nodes[node].control.lease,

@@ -4,6 +4,8 @@
 //! timer loop, a node would look healthy and serve nobody, so it exits: other nodes take over as after any crash, and
 //! the service manager restarts it.
 
+pub mod silence;
+
 /// The exit code after such a panic: `EX_SOFTWARE` of `sysexits.h`.
 pub const EXIT_CODE: i32 = 70;
 

@@ -152,6 +152,11 @@ impl Backlog {
         }
     }
 
+    /// Whether all of it is known to be counted.
+    pub fn is_empty(&self) -> bool {
+        self.closed.is_empty() && self.open.is_empty()
+    }
+
     fn open(&self) -> Option<UsageBatch> {
         (!self.open.is_empty()).then(|| UsageBatch {
             boot: self.boot,

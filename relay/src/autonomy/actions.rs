@@ -1,6 +1,9 @@
 //! The room actions that a node holds until a controller has recorded them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use longspan_proto::{
     control::RoomAction,
@@ -16,8 +19,11 @@ use crate::rooms;
 const MAX_BYTES: usize = 16 << 20;
 /// The same for one room, whose actions must fit into one message of a call.
 const MAX_ROOM_BYTES: usize = 512 << 10;
-/// A controller records a delivery within the timeout of one request.
-const BATCH: usize = 16;
+/// A controller records a delivery within the timeout of one request: its rooms at once, and each room's actions in order.
+const BATCH: usize = 256;
+const ROOM_BATCH: usize = 16;
+/// An edge whose user waits delivers an action at once. So all others wait for this long, and gather further ones.
+const GATHER: Duration = Duration::from_secs(1);
 /// A recorded action is enforced for this long, until its result has arrived with the room's settings.
 const OVERLAP: Duration = Duration::from_secs(3);
 const RETRY: Duration = Duration::from_secs(1);
@@ -28,9 +34,11 @@ pub(super) struct Actions {
     by_room: BTreeMap<RoomName, Vec<Held>>,
     bytes: Tally,
     /// The IDs in the delivery that is in flight.
-    in_flight: Option<Vec<String>>,
+    in_flight: Option<BTreeSet<String>>,
     /// Rooms take turns, so that one whose actions fail holds up no other.
     last_room: Option<RoomName>,
+    /// After a failure the next room is tried alone.
+    has_failed: bool,
     next_delivery: Time,
     due: Option<Time>,
 }
@@ -71,7 +79,7 @@ impl Actions {
                 until: None,
             },
         );
-        self.wake(now);
+        self.wake(now + GATHER);
         Ok(Some(room))
     }
 
@@ -91,18 +99,39 @@ impl Actions {
         self.by_room.values().flat_map(|all| unrecorded(all))
     }
 
+    /// A controller has recorded these, and sends their results.
+    pub fn set_recorded(&mut self, now: Time, ids: &BTreeSet<String>) {
+        for held in self
+            .by_room
+            .values_mut()
+            .flatten()
+            .filter(|held| ids.contains(&held.action.id))
+        {
+            held.until = Some(now + OVERLAP);
+        }
+    }
+
+    /// The next delivery of one room.
+    pub fn unrecorded_of(&self, room: &RoomName) -> impl Iterator<Item = &RoomAction> {
+        self.by_room
+            .get(room)
+            .into_iter()
+            .flat_map(|all| unrecorded(all))
+            .take(ROOM_BATCH)
+    }
+
     /// When [`expire`](Self::expire) and [`next_delivery`](Self::next_delivery) are to be called, given a controller.
     pub fn due(&self) -> Option<Time> {
         self.due
     }
 
     /// Drops recorded actions, and returns their rooms.
-    pub fn expire(&mut self, now: Time) -> Vec<RoomName> {
-        let mut changed = Vec::new();
+    pub fn expire(&mut self, now: Time) -> BTreeSet<RoomName> {
+        let mut changed = BTreeSet::new();
         self.by_room.retain(|room, all| {
             for held in all.extract_if(.., |held| held.until.is_some_and(|until| until <= now)) {
                 self.bytes.remove(&room.tenant, held.action.encoded_len());
-                changed.push(room.clone());
+                changed.insert(room.clone());
             }
             !all.is_empty()
         });
@@ -114,15 +143,27 @@ impl Actions {
         if self.in_flight.is_some() || now < self.next_delivery {
             return None;
         }
-        let later = self
-            .by_room
-            .iter()
-            .filter(|(room, _)| Some(*room) > self.last_room.as_ref());
-        let (room, all) = later
-            .chain(&self.by_room)
-            .find(|(_, all)| unrecorded(all).next().is_some())?;
-        let batch = Vec::from_iter(unrecorded(all).take(BATCH).cloned());
-        self.last_room = Some(room.clone());
+        let last = self.last_room.take();
+        let is_later = |(room, _): &(&RoomName, _)| Some(*room) > last.as_ref();
+        let rooms = || {
+            self.by_room
+                .iter()
+                .filter(|(_, all)| unrecorded(all).next().is_some())
+        };
+        let mut batch = Vec::new();
+        for (room, all) in rooms()
+            .filter(is_later)
+            .chain(rooms().filter(|it| !is_later(it)))
+        {
+            batch.extend(unrecorded(all).take(ROOM_BATCH).cloned());
+            self.last_room = Some(room.clone());
+            if self.has_failed || batch.len() >= BATCH {
+                break;
+            }
+        }
+        if batch.is_empty() {
+            return None;
+        }
         self.in_flight = Some(batch.iter().map(|action| action.id.clone()).collect());
         Some(batch)
     }
@@ -133,17 +174,8 @@ impl Actions {
             .take()
             .filter(|_| is_recorded)
             .unwrap_or_default();
-        let all = self
-            .last_room
-            .as_ref()
-            .and_then(|room| self.by_room.get_mut(room));
-        for held in all
-            .into_iter()
-            .flatten()
-            .filter(|held| ids.contains(&held.action.id))
-        {
-            held.until = Some(now + OVERLAP);
-        }
+        self.set_recorded(now, &ids);
+        self.has_failed = !is_recorded;
         self.next_delivery = if is_recorded { now } else { now + RETRY };
         self.wake(self.next_delivery);
     }

@@ -16,7 +16,7 @@ mod registry;
 mod snapshot;
 mod status;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use longspan_proto::{
@@ -151,7 +151,7 @@ impl Autonomy {
     pub fn act(&mut self, now: Now, mut action: RoomAction) -> Result<(), String> {
         self.cx.now = now;
         // A teacher can still moderate a running class when the snapshot is too old.
-        if !self.cx.snapshot.is_on() {
+        if !self.cx.snapshot.is_on() && !self.cx.contact.has_session {
             self.cx.knowledge().check()?;
         }
         action.edge = self.cx.me.to_string();
@@ -160,6 +160,22 @@ impl Autonomy {
             self.edge.acted(&mut self.cx, room, &action);
         }
         Ok(())
+    }
+
+    /// The action of a room that a user awaits; without one, the oldest that no controller has recorded.
+    pub fn undelivered(&self, room: &RoomName, awaited: Option<&str>) -> Vec<RoomAction> {
+        let actions = &self.cx.actions;
+        match awaited {
+            Some(id) => Vec::from_iter(actions.of(room).find(|it| it.id == id).cloned()),
+            None => actions.unrecorded_of(room).cloned().collect(),
+        }
+    }
+
+    /// A controller has recorded those. A new leader withholds their results, so they are then kept for the next delivery.
+    pub fn delivered(&mut self, now: Now, ids: &BTreeSet<String>) {
+        if self.cx.contact.is_confirmed {
+            self.cx.actions.set_recorded(now.time, ids);
+        }
     }
 
     /// Ends a claim. Returns whether the caller has to release it at the controller now; otherwise [`Output::Release`] follows if needed.
@@ -273,10 +289,10 @@ impl Autonomy {
     }
 
     fn actions_due(&self) -> Option<Time> {
-        self.cx
-            .actions
-            .due()
-            .filter(|_| self.cx.contact.is_confirmed)
+        self.cx.actions.due().filter(|_| {
+            self.cx.contact.is_confirmed
+                || (self.cx.contact.has_session && !self.cx.snapshot.is_on())
+        })
     }
 
     fn do_due(&mut self) {
@@ -292,10 +308,12 @@ impl Autonomy {
             edge.all_changed();
         }
         if are_actions_due {
-            for room in cx.actions.expire(now) {
+            let expired = cx.actions.expire(now);
+            cx.outputs
+                .extend((!expired.is_empty()).then_some(Output::Save));
+            for room in expired {
                 registry.changed(cx, &room);
                 edge.changed(room);
-                cx.outputs.push_back(Output::Save);
             }
             cx.outputs
                 .extend(cx.actions.next_delivery(now).map(Output::Record));

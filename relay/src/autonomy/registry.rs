@@ -30,6 +30,10 @@ const MAX_REGISTRATION: usize = 64 << 10;
 /// Each edge of a room gets all registrations, so changes of a room with more edges are gathered for some time per edge.
 const SMALL_ROOM: usize = 8;
 const DELAY_PER_EDGE: Duration = Duration::from_millis(2);
+/// Each edge also gets all actions, of which a teacher who mutes a lecture makes hundreds.
+const FEW_ACTIONS: usize = 8;
+const MANY_ACTIONS: usize = 250;
+const DELAY_PER_ACTION: Duration = Duration::from_millis(2);
 /// How far the clock of a tenant's edge may be ahead.
 const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
@@ -176,6 +180,13 @@ impl Registry {
     pub fn changed(&mut self, cx: &Context, room: &RoomName) {
         if let Some(all) = self.rooms.get(room) {
             let delay = DELAY_PER_EDGE * all.len().saturating_sub(SMALL_ROOM) as u32;
+            let actions = cx
+                .actions
+                .of(room)
+                .skip(FEW_ACTIONS)
+                .take(MANY_ACTIONS)
+                .count();
+            let delay = delay + DELAY_PER_ACTION * actions as u32;
             self.due.entry(room.clone()).or_insert(cx.now.time + delay);
         }
     }

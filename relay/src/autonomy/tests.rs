@@ -477,6 +477,7 @@ fn a_removal_outlasts_its_edge_until_it_is_recorded() {
     };
     let action = RoomAction {
         id: "1".into(),
+        at_ms: 7,
         tenant: "t".into(),
         room: "math".into(),
         change: Some(Change::Restrict(restriction)),
@@ -495,6 +496,7 @@ fn a_removal_outlasts_its_edge_until_it_is_recorded() {
         7
     );
 
+    country.wait(1);
     country.reunite();
     assert_eq!(country.recorded.len(), 2, "from the edge and the relay");
     country.input(RELAY, Input::Recorded(false));
@@ -505,6 +507,47 @@ fn a_removal_outlasts_its_edge_until_it_is_recorded() {
     assert_eq!(
         country.nodes[RELAY].0.saved(country.now.time, None).actions,
         []
+    );
+}
+
+#[test]
+fn the_actions_of_many_rooms_catch_up_together() {
+    let mut country = Country::cut_off();
+    for number in 0..300 {
+        let action = RoomAction {
+            id: number.to_string(),
+            tenant: "t".into(),
+            room: format!("room-{number}"),
+            change: Some(Change::End(0)),
+            ..Default::default()
+        };
+        country.nodes[RELAY].0.act(country.now, action).unwrap();
+    }
+    country.wait(1);
+    country.reunite();
+    country.input(RELAY, Input::Recorded(true));
+    assert_eq!(country.recorded.len(), 300, "after two deliveries");
+}
+
+#[test]
+fn an_edge_without_a_snapshot_proposes_its_generation_and_waits() {
+    let mut country = Country::new();
+    let rooms = Arc::<Rooms>::default();
+    let edge = Autonomy::new(
+        country.now,
+        "a".parse().unwrap(),
+        rooms.clone(),
+        Saved::default(),
+    );
+    country.nodes[A] = (edge, rooms);
+    country.input(A, Input::Session(true));
+    assert_eq!(country.claim(A, "t/math", "teacher"), None);
+    country.wait(3);
+    assert!(country.claimed.is_empty());
+    let proposal = country.grant(A);
+    assert_eq!(
+        country.claimed[&1].as_ref().unwrap().generation.0,
+        proposal.generation
     );
 }
 
@@ -535,6 +578,7 @@ fn a_recording_stays_stopped_when_its_stop_is_dropped_before_its_start() {
     act(&mut country, B, 2, Change::StopRecording("rec-1".into()));
     assert_eq!(shown(), [""; 2]);
 
+    country.wait(1);
     country.reunite();
     for node in [RELAY, B] {
         country.input(node, Input::Recorded(true));

@@ -1,18 +1,15 @@
 //! What the node asks of the controllers: streams that are published here are claimed and released.
 
 use std::{
-    collections::BTreeMap,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
 use longspan_proto::{
-    control::{
-        ClaimReply, ClaimRequest, HeldStream, Proposal, ReleaseRequest, nodes_client::NodesClient,
-    },
+    control::{ClaimReply, ClaimRequest, Proposal, ReleaseRequest, nodes_client::NodesClient},
     ids::{Generation, NodeId, RoomName, Stream},
 };
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::{Code, transport::Channel};
 
@@ -20,12 +17,12 @@ use super::{connect::Controllers, last_good::LastGood, own_address::OwnAddress};
 use crate::{
     autonomy::{Claimant, Knowledge},
     config::{BindError, Config},
-    rooms::{Claim, ClaimError},
+    rooms::ClaimError,
 };
 
 /// A request takes this long at most; half of it may be spent waiting for a session.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much longer a publisher waits for a session: an election, and the node's pause before it finds the new leader.
+/// How much longer a user waits for a session: an election, and the node's pause before it finds the new leader.
 const FAILOVER_WAIT: Duration = Duration::from_secs(5);
 
 /// An open session with a controller.
@@ -53,8 +50,6 @@ pub(crate) struct Client {
     pub(super) has_table: AtomicBool,
     /// The neighbour that the last connection led through.
     via: Mutex<Option<NodeId>>,
-    /// The streams this node has claimed and not released; each controller gets them.
-    claimed: Mutex<BTreeMap<(RoomName, Stream), HeldStream>>,
 }
 
 impl Client {
@@ -68,12 +63,7 @@ impl Client {
             error: watch::Sender::new("no controller has been contacted yet".into()),
             has_table: AtomicBool::new(false),
             via: Mutex::default(),
-            claimed: Mutex::default(),
         })
-    }
-
-    fn claimed(&self) -> MutexGuard<'_, BTreeMap<(RoomName, Stream), HeldStream>> {
-        self.claimed.lock()
     }
 
     pub fn last_good(&self) -> &LastGood {
@@ -130,18 +120,6 @@ impl Client {
         self.controllers.is_empty() || self.has_table.load(Ordering::Relaxed)
     }
 
-    /// Whether [`Client::claim`] has granted this generation of the stream, or an older one.
-    pub fn has_claimed(&self, room: &RoomName, stream: &Stream, generation: Generation) -> bool {
-        self.claimed()
-            .get(&(room.clone(), stream.clone()))
-            .is_some_and(|held| held.generation <= generation.0)
-    }
-
-    /// At most `limit` of the streams this node has claimed.
-    pub(super) fn held_streams(&self, limit: usize) -> Vec<HeldStream> {
-        self.claimed().values().take(limit).cloned().collect()
-    }
-
     async fn session(
         &self,
         current: &mut watch::Receiver<Option<Session>>,
@@ -181,7 +159,7 @@ impl Client {
         &self,
         edge: &str,
         claimant: &Claimant,
-        proposal: Option<Proposal>,
+        proposal: Proposal,
     ) -> Result<ClaimReply, ClaimError> {
         let Claimant {
             room,
@@ -190,7 +168,7 @@ impl Client {
         } = claimant;
         let claim = |mut session: Session| {
             let request = ClaimRequest {
-                proposal,
+                proposal: Some(proposal),
                 session: session.id,
                 connection: session.connection,
                 edge: edge.into(),
@@ -204,39 +182,12 @@ impl Client {
         self.request(claim).await
     }
 
-    /// For a node without a valid snapshot: the controller chooses the generation.
-    pub async fn claim(&self, edge: &str, claimant: &Claimant) -> Result<Claim, ClaimError> {
-        self.await_failover().await;
-        let reply = self.send_claim(edge, claimant, None).await?;
-        let Claimant {
-            room,
-            stream,
-            identity,
-        } = claimant;
-        let held = HeldStream {
-            tenant: room.tenant.to_string(),
-            room: room.room.to_string(),
-            stream: stream.to_string(),
-            generation: reply.generation,
-            hls_base: reply.hls_base,
-            identity: identity.into(),
-        };
-        self.claimed().insert((room.clone(), stream.clone()), held);
-        Ok(Claim {
-            generation: Generation(reply.generation),
-            previous: Generation(reply.generation.saturating_sub(1)),
-            hls_base: reply.hls_base,
-        })
-    }
-
     pub async fn release(
         &self,
         room: &RoomName,
         stream: &Stream,
         generation: Generation,
     ) -> Result<(), ClaimError> {
-        // First: even if no controller can be reached now, the next session must not claim the stream again.
-        self.forget(room, stream, generation);
         let release = |mut session: Session| {
             let request = ReleaseRequest {
                 session: session.id,
@@ -248,16 +199,6 @@ impl Client {
             async move { session.client.release(request).await }
         };
         self.request(release).await.map(drop)
-    }
-
-    /// Removes a claim of this generation or an older one.
-    fn forget(&self, room: &RoomName, stream: &Stream, generation: Generation) {
-        let key = (room.clone(), stream.clone());
-        let mut claimed = self.claimed();
-        let held = claimed.get(&key);
-        if held.is_some_and(|held| held.generation <= generation.0) {
-            claimed.remove(&key);
-        }
     }
 }
 

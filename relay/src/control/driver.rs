@@ -191,7 +191,6 @@ fn own_part(shared: &Shared, addresses: Advertised) -> Join {
     let room_log = shared.room_log.get();
     Join {
         node: Some(node.to_control()),
-        streams: shared.control.held_streams(MAX_STREAMS),
         disk: room_log.map_or(0, |log| log.disk()),
         groups: room_log.map_or_else(Vec::new, |log| log.records()),
         carries: shared.engine.view(|core| core.stats().tracks) > 0,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use longspan_proto::{
-    control::RoomAction,
+    control::{ActionsRecorded, RoomAction},
     ids::{Generation, RoomName, Stream},
 };
 
@@ -28,16 +28,7 @@ impl Handle {
                 stream: stream.clone(),
                 identity: identity.to_owned(),
             };
-            let knowledge = self.knowledge();
-            let Err(unusable) = knowledge.check() else {
-                return requests::claim(&self.shared, claimant).await;
-            };
-            match self.shared.control.claim(self.id(), &claimant).await {
-                Err(ClaimError::Unavailable(why)) if !knowledge.max_age.is_zero() => {
-                    Err(ClaimError::Unavailable(format!("{unusable}; {why}")))
-                }
-                claimed => claimed,
-            }
+            requests::claim(&self.shared, claimant).await
         })
     }
 
@@ -76,8 +67,8 @@ impl Handle {
                     ))
                     .await,
                 ),
-                Some(false) if !shared.control.has_claimed(room, stream, generation) => {}
-                _ => shared.control.release(room, stream, generation).await?,
+                Some(false) => {}
+                None => shared.control.release(room, stream, generation).await?,
             }
             Ok(())
         })
@@ -114,9 +105,39 @@ impl Handle {
         Box::pin(async move { requests::look_up(&self.shared.autonomy, key).await })
     }
 
-    /// Enforces and stores a change of a watched room, and passes it to the registries and later to a controller.
-    pub fn act(&self, action: RoomAction) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move { requests::act(&self.shared, action).await })
+    /// Enforces a change of a watched room, and passes it to the registries and later to a controller.
+    pub fn act(&self, action: RoomAction) -> Result<(), String> {
+        self.shared
+            .autonomy
+            .change(|core, now| core.act(now, action))
+    }
+
+    /// Returns when the actions so far are on disk.
+    pub fn store_actions(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(requests::store_actions(&self.shared))
+    }
+
+    /// Delivers a room's actions to the controller now. With the ID of an `awaited` one, the reply is about that one.
+    pub fn record_actions<'a>(
+        &'a self,
+        room: &'a RoomName,
+        awaited: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<ActionsRecorded, ClaimError>> {
+        Box::pin(async move {
+            let actions = self
+                .shared
+                .autonomy
+                .view(|core, _| core.undelivered(room, awaited));
+            if actions.is_empty() {
+                return Ok(ActionsRecorded::default());
+            }
+            let ids = actions.iter().map(|it| it.id.clone()).collect();
+            let reply = requests::record(&self.shared, actions, awaited.is_some()).await?;
+            self.shared
+                .autonomy
+                .change(|core, now| core.delivered(now, &ids));
+            Ok(reply)
+        })
     }
 
     /// The actions that apply to a watched room, the oldest first. Its state notifies when they change.

@@ -3,6 +3,7 @@
 //! Each file is a version byte, the SHA-256 of the rest, and a protobuf message.
 
 use std::{
+    collections::HashSet,
     fs, io,
     path::{Path, PathBuf},
     time::Duration,
@@ -10,7 +11,10 @@ use std::{
 
 use aws_lc_rs::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use longspan_files::Readers;
-use longspan_proto::control::{RoomAction, RoomActions, Snapshot};
+use longspan_proto::{
+    control::{RoomAction, RoomActions, Snapshot},
+    version::{PREVIOUS, Version},
+};
 use prost::Message;
 
 use crate::autonomy::Saved;
@@ -20,6 +24,12 @@ const SNAPSHOT: &str = "snapshot.bin";
 /// The same without entries, so that a confirmation does not write those again.
 const CONFIRMATION: &str = "snapshot-age.bin";
 const ACTIONS: &str = "actions.bin";
+/// Later actions are in files of the same format that are numbered from 1, until one is dropped or there are this many.
+const ADDITIONS: usize = 1_024;
+
+fn addition(dir: &Path, number: usize) -> PathBuf {
+    dir.join(format!("actions-{number}.bin"))
+}
 
 #[derive(Clone, PartialEq, Message)]
 struct Dated {
@@ -38,7 +48,8 @@ pub(super) struct Disk {
     dir: Option<PathBuf>,
     /// What the files have.
     pub digest: Option<u64>,
-    actions: Vec<RoomAction>,
+    actions: HashSet<String>,
+    additions: usize,
 }
 
 impl Disk {
@@ -68,15 +79,19 @@ impl Disk {
                 Duration::from_millis(it.age_ms.saturating_add(unix_ms.saturating_sub(it.unix_ms))),
             )
         });
-        let actions = read::<RoomActions>(&dir.join(ACTIONS))
+        let mut actions = read::<RoomActions>(&dir.join(ACTIONS))
             .unwrap_or_default()
             .actions;
+        let additions = (1..).take_while(|it| addition(&dir, *it).exists()).count();
+        let added = (1..=additions).filter_map(|it| read::<RoomActions>(&addition(&dir, it)));
+        actions.extend(added.flat_map(|it| it.actions));
         let digest = snapshot.as_ref().map(|(whole, _)| whole.digest);
         (
             Disk {
                 dir: Some(dir),
                 digest,
-                actions: actions.clone(),
+                actions: ids(&actions),
+                additions,
             },
             Saved { snapshot, actions },
         )
@@ -85,6 +100,12 @@ impl Disk {
     /// Writes what has changed. The snapshot comes first, because it has the results of the actions that are gone.
     pub fn save(&mut self, saved: Saved, unix_ms: u64) -> io::Result<()> {
         let Some(dir) = &self.dir else { return Ok(()) };
+        // The previous release reads only the first file of actions.
+        let version = saved
+            .snapshot
+            .as_ref()
+            .map_or(0, |(it, _)| it.backbone_version);
+        let may_add = Version::from_wire(version) > PREVIOUS && self.additions < ADDITIONS;
         if let Some((snapshot, age)) = saved.snapshot {
             let mut dated = Dated {
                 snapshot,
@@ -101,16 +122,32 @@ impl Disk {
             dated.snapshot.entries.clear();
             write(&dir.join(CONFIRMATION), &dated)?;
         }
-        if saved.actions != self.actions {
-            let all = RoomActions {
-                actions: saved.actions,
-                ..RoomActions::default()
-            };
-            write(&dir.join(ACTIONS), &all)?;
-            self.actions = all.actions;
+        let held = ids(&saved.actions);
+        let mut file = RoomActions {
+            actions: saved.actions,
+            ..RoomActions::default()
+        };
+        if held == self.actions {
+            return Ok(());
+        } else if may_add && held.is_superset(&self.actions) {
+            file.actions.retain(|it| !self.actions.contains(&it.id));
+            write(&addition(dir, self.additions + 1), &file)?;
+            self.additions += 1;
+        } else {
+            write(&dir.join(ACTIONS), &file)?;
+            // What a crash leaves of them is delivered again, which has no effect.
+            while self.additions > 0 {
+                fs::remove_file(addition(dir, self.additions))?;
+                self.additions -= 1;
+            }
         }
+        self.actions = held;
         Ok(())
     }
+}
+
+fn ids(actions: &[RoomAction]) -> HashSet<String> {
+    actions.iter().map(|it| it.id.clone()).collect()
 }
 
 fn write(path: &Path, message: &impl Message) -> io::Result<()> {
@@ -182,6 +219,34 @@ mod tests {
         assert_eq!(open(5_000).1, saved(7, 4_000));
         open(0).0.save(saved(7, 8_000), 9_000).unwrap();
         assert_eq!(open(1_000).1, saved(7, 8_000));
+    }
+
+    #[test]
+    fn a_new_action_is_added_without_writing_the_others_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Disk::open(Some(dir.path().into()), 0);
+        let holding = |ids: &[&str]| {
+            let mut saved = saved(7, 0);
+            saved.snapshot.as_mut().unwrap().0.backbone_version =
+                longspan_proto::version::CURRENT.to_wire();
+            saved.actions = Vec::from_iter(ids.iter().map(|id| RoomAction {
+                id: (*id).into(),
+                ..Default::default()
+            }));
+            saved
+        };
+        for (ids, additions) in [
+            (&["a"][..], 1),
+            (&["a", "b"], 2),
+            (&["b", "c"], 0),
+            (&["b", "c", "d"], 1),
+        ] {
+            open().0.save(holding(ids), 0).unwrap();
+            let (disk, found) = open();
+            assert_eq!((found, disk.additions), (holding(ids), additions));
+        }
+        let added = read::<RoomActions>(&addition(dir.path(), 1)).unwrap();
+        assert_eq!(added.actions, holding(&["d"]).actions);
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use std::{collections::HashMap, hash::Hash, sync::Arc, time::Duration};
 
 use longspan_proto::{
-    control::RoomActions,
     ids::NodeId,
     wire::{Role, call::Verb},
 };
@@ -100,7 +99,7 @@ fn carry_out(
             tasks.spawn(async move {
                 let answer = shared
                     .control
-                    .send_claim(&shared.config.node, &claimant, Some(proposal))
+                    .send_claim(&shared.config.node, &claimant, proposal)
                     .await;
                 shared.autonomy.handle(Input::Answered(id, answer));
             });
@@ -110,16 +109,9 @@ fn carry_out(
         }
         Output::Record(actions) => {
             tasks.spawn(async move {
-                let request = &RoomActions {
-                    node: shared.config.node.to_string(),
-                    actions,
-                };
-                let sent = shared.control.request(|mut session| async move {
-                    session.client.record_actions(request.clone()).await
-                });
-                let recorded = sent
-                    .await
-                    .inspect_err(|why| tracing::debug!(%why, "cannot record room actions"));
+                let recorded = requests::record(&shared, actions, false).await;
+                let recorded =
+                    recorded.inspect_err(|why| tracing::debug!(%why, "cannot record room actions"));
                 shared.autonomy.handle(Input::Recorded(recorded.is_ok()));
             });
         }

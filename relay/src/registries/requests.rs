@@ -4,7 +4,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use longspan_proto::{
-    control::{FoundEntry, RoomAction, ToRegistry, to_registry},
+    control::{ActionsRecorded, FoundEntry, RoomAction, RoomActions, ToRegistry, to_registry},
     ids::{Generation, RoomName, Stream},
 };
 use prost::Message;
@@ -16,6 +16,7 @@ use tokio::{
 use super::hub::Hub;
 use crate::{
     autonomy::{Claimant, Input},
+    control::client::Session,
     rooms::{Claim, ClaimError},
     shared::Shared,
 };
@@ -102,8 +103,24 @@ pub(crate) async fn look_up(hub: &Hub, key: &str) -> Result<Option<Bytes>, Strin
     }
 }
 
-pub(crate) async fn act(shared: &Arc<Shared>, action: RoomAction) -> Result<(), String> {
-    shared.autonomy.change(|core, now| core.act(now, action))?;
+/// Delivers actions to the controller.
+pub(crate) async fn record(
+    shared: &Shared,
+    actions: Vec<RoomAction>,
+    is_awaited: bool,
+) -> Result<ActionsRecorded, ClaimError> {
+    let node = shared.config.node.to_string();
+    let request = &RoomActions {
+        node,
+        actions,
+        is_awaited,
+    };
+    let send =
+        |mut session: Session| async move { session.client.record_actions(request.clone()).await };
+    shared.control.request(send).await
+}
+
+pub(crate) async fn store_actions(shared: &Arc<Shared>) -> Result<(), String> {
     let saved = timeout(SAVE_TIMEOUT, save(shared))
         .await
         .unwrap_or_else(|_| Err("the disk does not respond".into()));

@@ -5,12 +5,12 @@ use std::{net::SocketAddr, sync::Arc, time::UNIX_EPOCH};
 use longspan_proto::{
     LEADER_METADATA,
     control::{
-        AgentJobs, AgentWorker, ClaimReply, ClaimRequest, ControlRequest, DecksReply, DecksRequest,
-        Done, FindRecordingsRequest, FoundRecordings, FromNode, HttpReply, HttpRequest, Keyring,
-        PingReply, PingRequest, RefreshKeysRequest, ReleaseReply, ReleaseRequest, RoomActions,
-        RoomServiceReply, RoomServiceRequest, StreamKeyReply, StreamKeyRequest, StreamState,
-        ToNode, TranscodesReply, TranscodesRequest, VerifyTokenReply, VerifyTokenRequest,
-        nodes_server::Nodes,
+        ActionsRecorded, AgentJobs, AgentWorker, ClaimReply, ClaimRequest, ControlRequest,
+        DecksReply, DecksRequest, FindRecordingsRequest, FoundRecordings, FromNode, HttpReply,
+        HttpRequest, Keyring, PingReply, PingRequest, RefreshKeysRequest, ReleaseReply,
+        ReleaseRequest, RoomActions, RoomServiceReply, RoomServiceRequest, StreamKeyReply,
+        StreamKeyRequest, StreamState, ToNode, TranscodesReply, TranscodesRequest,
+        VerifyTokenReply, VerifyTokenRequest, nodes_server::Nodes,
     },
     ids::Generation,
 };
@@ -160,13 +160,13 @@ impl Nodes for Service {
         Err(Status::unimplemented("verify_token"))
     }
 
-    async fn record_actions(&self, request: Request<RoomActions>) -> Reply<Done> {
+    async fn record_actions(&self, request: Request<RoomActions>) -> Reply<ActionsRecorded> {
         let mut state = self.state.lock();
         if state.failed_claims.is_some() {
             return Err(Status::unavailable("the store is down"));
         }
         state.actions.extend(request.into_inner().actions);
-        Ok(Response::new(Done::default()))
+        Ok(Response::new(ActionsRecorded::default()))
     }
 
     async fn ping(&self, _: Request<PingRequest>) -> Reply<PingReply> {

@@ -42,7 +42,16 @@ fn every_change_names_the_edges_that_were_not_reached() {
         "stream stop math ann",
     ] {
         let (code, _, errors) = run(&controller.args(line));
-        assert_eq!(code, 0, "{line}: {errors}");
+        let is_enforced = [
+            "key bind",
+            "key revoke",
+            "room end",
+            "participant",
+            "stream",
+        ]
+        .iter()
+        .any(|it| line.starts_with(it));
+        assert_eq!(code, if is_enforced { 5 } else { 0 }, "{line}: {errors}");
         let warning = "edge sg-edge-1 was not reached (not connected)";
         assert!(errors.contains(warning), "{line}: {errors}");
     }

@@ -129,6 +129,20 @@ impl Classes {
         newest.end.is_none().then(|| id.clone())
     }
 
+    /// Whether the class that was running in a room at this time is known to have ended.
+    pub(crate) fn has_ended(&self, room: &longspan_proto::ids::RoomName, at_ms: u64) -> bool {
+        let contains = |class: &Class| {
+            class
+                .end
+                .as_ref()
+                .is_some_and(|end| (class.began_ms()..=end.at_ms).contains(&at_ms))
+        };
+        (self.all.view()).is_ok_and(|all| {
+            all.find(&room.to_string())
+                .any(|(_, class)| contains(class))
+        })
+    }
+
     async fn stored_attendance(&self, class: &Class, lists: usize) -> Result<Vec<Visitor>, Error> {
         let id = class.id();
         let query = Query {

@@ -60,8 +60,11 @@ impl Services {
         let mut found = Vec::new();
         if let Some(identity) = &scope.identity {
             let erasure = scope.message();
-            let mut restricted = self.rooms.restricting(&scope.tenant, identity).await?;
-            restricted.retain(|room| erasure.covers_room(room));
+            let covers = |room: &_| erasure.covers_room(room);
+            let restricted = self
+                .rooms
+                .erase_lifted(&scope.tenant, identity, covers)
+                .await?;
             let restricted = restricted.iter().map(|room| room.room.to_string());
             let keys = self.stream_keys.list(Some(&scope.tenant)).await;
             let keys = keys.map_err(|why| Error::Unavailable(why.to_string()))?;

@@ -13,13 +13,12 @@ use std::collections::BTreeSet;
 use longspan_api::RoomEventType;
 use longspan_core::state::{UNKNOWN_FOR, jobs::RoomActivity};
 
+use longspan_room::recording as rules;
+
 use super::recording::{Event, Facts, MAX_MS, Phase, Progress, Recording};
 use crate::jobs::placement::Edges;
 
-/// A class is over when its room has been empty for this long, or without a stream for that long.
-const EMPTY_MS: u64 = 60_000;
-const UNPUBLISHED_MS: u64 = 30 * 60_000;
-/// Instead of both, while a publisher's edge cannot be asked.
+/// How long a class is waited for while a publisher's edge cannot be asked.
 pub(super) const UNKNOWN_MS: u64 = UNKNOWN_FOR.as_millis() as u64;
 
 /// What is known of the class that is recorded.
@@ -112,22 +111,21 @@ impl Recording {
     fn class(&mut self, &Facts { now_ms, room, .. }: &Facts, is_unknown: bool) -> Class {
         let it = &mut self.progress;
         it.has_begun |= room.published_ms.is_some();
-        let since = |before: u64, applies: bool| match (applies, before) {
-            (false, _) => 0,
-            (true, 0) if !room.is_uncertain => now_ms,
-            (true, before) => before,
+        let mut class = rules::Class {
+            has_begun: it.has_begun || it.ended_ms > 0,
+            unpublished_ms: it.unpublished_ms,
+            empty_ms: it.empty_ms,
         };
         // A recording that was stopped must not start again when a border opens.
         let is_awaited = it.ended_ms > 0 && room.is_unheard;
-        it.empty_ms = since(it.empty_ms, !room.has_sessions && !is_awaited);
-        it.unpublished_ms = since(
-            it.unpublished_ms,
-            room.published_ms.is_none() && !is_awaited,
+        // A new leader may not know of streams and users yet, so it begins no wait.
+        let may_lack = |since_ms| is_awaited || (room.is_uncertain && since_ms == 0);
+        class.observe(
+            now_ms,
+            room.published_ms.is_some() || may_lack(it.unpublished_ms),
+            room.has_sessions || may_lack(it.empty_ms),
         );
-        let has_lasted = |since: u64, time: u64| {
-            let time = if is_unknown { UNKNOWN_MS } else { time };
-            since > 0 && now_ms >= since + time && !room.is_uncertain
-        };
+        (it.unpublished_ms, it.empty_ms) = (class.unpublished_ms, class.empty_ms);
         let over = if is_unknown {
             Class::GivenUp
         } else {
@@ -135,12 +133,13 @@ impl Recording {
         };
         if room.ended_ms > self.started_ms {
             Class::Over(room.ended_ms)
-        } else if (it.has_begun || it.ended_ms > 0) && has_lasted(it.empty_ms, EMPTY_MS) {
+        } else if let Some(at_ms) = class
+            .end(now_ms, is_unknown.then_some(UNKNOWN_MS))
+            .filter(|_| !room.is_uncertain)
+        {
             // An edge that was cut off has reported how long its publishers continued.
             let ends = it.published.iter().map(|known| known.publication.end_ms);
-            over(ends.fold(it.empty_ms, u64::max).min(now_ms))
-        } else if has_lasted(it.unpublished_ms, UNPUBLISHED_MS) {
-            over(now_ms)
+            over(ends.fold(at_ms, u64::max).min(now_ms))
         } else {
             Class::Running
         }

@@ -18,7 +18,7 @@ use crate::jobs::placement::{Edge, Edges};
 use longspan_core::state::jobs::RoomActivity;
 
 /// The longest recording.
-pub(super) const MAX_MS: u64 = 24 * 3_600_000;
+pub(super) const MAX_MS: u64 = longspan_room::recording::LONGEST_MS;
 /// How long an edge that is gone is waited for.
 pub(super) const GONE_MS: u64 = 7 * 24 * 3_600_000;
 

@@ -70,6 +70,9 @@ impl Services {
         } = body(request)?;
         let has_timeouts = !agents.is_empty() || (empty_timeout, departure_timeout) != (0, 0);
         let change = |control: &mut Control, _| {
+            if request.method == "CreateRoom" {
+                control.decided_ms = control.decided_ms.max(unix_ms());
+            }
             control.metadata = request.metadata.clone().or(control.metadata.take());
             control.max_participants = request.max_participants.or(control.max_participants);
             if has_timeouts {

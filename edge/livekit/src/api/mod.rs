@@ -19,7 +19,7 @@ use longspan_proto::{
     livekit::room_sid,
     room_title::title_of,
 };
-use longspan_rooms::{controller, moderation::Moderation};
+use longspan_rooms::controller;
 use prost::Message;
 
 use crate::Service;
@@ -111,16 +111,10 @@ impl Service {
                     if let Authorized::Here(room, actor) =
                         self.authorize_call(call, about(&room)).await?
                     {
-                        let end = vec![Moderation::End(Duration::ZERO)];
-                        let ended = (self.streams.rooms).moderate(
-                            &room,
-                            &actor,
-                            end,
-                            "LiveKit's DeleteRoom",
-                        );
-                        ended
-                            .await
-                            .map_err(|why| TwirpError::new("unavailable", why))?;
+                        let end = longspan_room::Request::End(Duration::ZERO);
+                        (self.streams.rooms)
+                            .moderate(&room, &actor, end, "LiveKit's DeleteRoom")
+                            .await?;
                     }
                     call.response(&DeleteRoomResponse {})
                 }

@@ -11,12 +11,12 @@ use livekit_protocol::{
 };
 use longspan_access::auth::{MAX_IDENTITY, rank_in};
 use longspan_proto::{
-    control::{HttpRequest, Permissions, RoomServiceRequest},
+    control::{Permissions, RoomServiceRequest},
     ids::{NodeId, RoomName},
 };
-use longspan_rooms::{Room, controller, moderation::Moderation, roster::Target, survey::Question};
+use longspan_room::Request as Moderation;
+use longspan_rooms::{Room, moderation::ModerationError, roster::Target, survey::Question};
 use longspan_webrtc::MAX_DATA;
-use serde_json::{Value as Json, json};
 
 use super::{Authorized, Call, TwirpError, about};
 use crate::{
@@ -34,11 +34,19 @@ pub(super) struct Visit<'a> {
     room: Option<(Arc<Room>, Vec<NodeId>)>,
     /// For the audit log.
     actor: String,
-    has_controller: bool,
 }
 
 fn unavailable(why: impl ToString) -> TwirpError {
     TwirpError::new("unavailable", why)
+}
+
+impl From<ModerationError> for TwirpError {
+    fn from(error: ModerationError) -> TwirpError {
+        match error {
+            ModerationError::Refused(why) => TwirpError::new("failed_precondition", why),
+            ModerationError::Unavailable(why) => unavailable(why),
+        }
+    }
 }
 
 fn unconfirmed(edge: impl std::fmt::Display) -> TwirpError {
@@ -105,12 +113,10 @@ impl Service {
                     service: self,
                     room: Some((room, edges)),
                     actor,
-                    has_controller: false,
                 });
             }
         };
         let mut visit = Visit {
-            has_controller: true,
             service: self,
             room: None,
             actor: match reply.user.is_empty() {
@@ -300,67 +306,21 @@ impl Visit<'_> {
         identity: &str,
         permissions: Option<Permissions>,
     ) -> Result<(), TwirpError> {
-        const REMOVAL: &str = "LiveKit's RemoveParticipant";
         let (room, edges) = self.room.as_ref().ok_or_else(|| absent(identity))?;
-        let (operation, body, moderation, reason) = match permissions {
-            Some(it) => (
-                "permissions",
-                json!({"audio": it.audio, "video": it.video, "messages": it.messages}),
-                Moderation::Permit(identity, it),
-                "",
-            ),
+        let (request, reason) = match permissions {
+            Some(it) => (Moderation::Permit(identity.to_owned(), it, false), ""),
             None => (
-                "remove",
-                json!({"reason": REMOVAL}),
-                Moderation::Remove(identity, None),
-                REMOVAL,
+                Moderation::Remove(identity.to_owned()),
+                "LiveKit's RemoveParticipant",
             ),
         };
-        let rooms = &self.service.streams.rooms;
-        let act = async {
-            let applied = rooms
-                .moderate(room, &self.actor, vec![moderation], reason)
-                .await;
-            let mut unreached = applied.map_err(unavailable)?.unreached.into_iter();
-            let missed = unreached.find(|it| edges.iter().any(|edge| edge.as_str() == it.edge));
-            missed.map_or(Ok(()), |it| Err(unconfirmed(it.edge)))
-        };
-        if !self.has_controller {
-            return act.await;
-        }
-        let escaped = longspan_proto::text::escape(identity);
-        let request = HttpRequest {
-            method: "POST".to_owned(),
-            uri: format!(
-                "/api/v1/rooms/{}/participants/{escaped}/{operation}",
-                room.name().room
-            ),
-            body: body.to_string().into(),
-            ..HttpRequest::default()
-        };
-        let reply = controller::administer(&rooms.node, room, &self.actor, &request).await;
-        if controller::is_left_to_edge(&rooms.node, &reply) {
-            return act.await;
-        }
-        let reply = reply.map_err(unavailable)?;
-        let body: Json = serde_json::from_slice(&reply.body).unwrap_or_default();
-        match (
-            reply.status,
-            body["unreached"].as_array().and_then(|edges| edges.first()),
-        ) {
-            (200, None) => Ok(()),
-            (200, Some(edge)) => Err(unconfirmed(&edge["edge"])),
-            (status, _) => {
-                let code = if status >= 500 {
-                    "unavailable"
-                } else {
-                    "failed_precondition"
-                };
-                Err(TwirpError::new(
-                    code,
-                    body["message"].as_str().unwrap_or_default(),
-                ))
-            }
-        }
+        let applied = self
+            .service
+            .streams
+            .rooms
+            .moderate(room, &self.actor, request, reason);
+        let mut unreached = applied.await?.unreached.into_iter();
+        let missed = unreached.find(|it| edges.iter().any(|edge| edge.as_str() == it.edge));
+        missed.map_or(Ok(()), |it| Err(unconfirmed(it.edge)))
     }
 }

@@ -13,7 +13,7 @@ use longspan_proto::{
 use longspan_rooms::Room;
 use tokio::time::timeout;
 
-use super::{class, report};
+use super::{report, stores};
 use crate::recorder::Recorder;
 
 // limit: recordings in progress without a controller | node: share | Another edge of the room records, or the start is refused
@@ -99,7 +99,7 @@ impl Recorder {
             return Err(Refused(format!("room {name} has ended")));
         }
         let rule = rule.map_err(Unavailable)?;
-        class::check_stores(&rule, &state.residency).map_err(Refused)?;
+        stores::check_stores(&rule, &state.residency).map_err(Refused)?;
         // Actions apply in the order of their times, and another edge's clock may be ahead.
         let earlier_ms = self
             .actions(name)
@@ -242,7 +242,8 @@ impl Recorder {
             change: Some(change),
             details: serde_json::to_string(details).expect("all keys are text"),
         };
-        self.streams.node.act(action).await.map_err(Unavailable)
+        self.streams.node.act(action).map_err(Unavailable)?;
+        self.streams.node.store_actions().await.map_err(Unavailable)
     }
 
     /// The room's own rule over its tenant's.

@@ -8,13 +8,11 @@ use longspan_proto::{
     control::{Publication, RecorderReport, RoomState, Witness},
     ids::RoomName,
 };
+use longspan_room::recording::LONGEST_MS;
 use longspan_rooms::Room;
 use tokio::time::{Instant, timeout};
 
-use super::{
-    class::LONGEST_MS,
-    report::{self, Saved},
-};
+use super::report::{self, Saved};
 use crate::{
     gaps::CLAIM_MS,
     recorder::{INTERVAL, Recorder, recording},

@@ -3,13 +3,13 @@
 //! A room action starts a recording, and each edge that records it adds one of its own. The usual record job then runs
 //! unassigned: it fills its spool, and uploads when a controller has taken it over.
 //!
-//! * `actions`: starts and stops. `rooms`: does so automatically, by the rules in `class`.
+//! * `actions`: starts and stops. `rooms`: does so automatically, by the rules of `longspan_room`.
 //! * `job`: keeps a job's `report` for the controller, on disk too.
 
 mod actions;
-mod class;
 mod job;
 mod report;
 mod rooms;
+mod stores;
 
 pub use self::actions::RecordError;

@@ -12,12 +12,12 @@ use longspan_clock::unix_ms;
 use longspan_proto::{
     backoff::Backoff, control::RoomState, ids::RoomName, snapshot::RecordingRule,
 };
+use longspan_room::recording::{Class, LONGEST_MS, stop_applies};
 use longspan_rooms::{Room, survey::Question};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::{
     actions::{CACHED_MS, RecordError, announced},
-    class::{Class, LONGEST_MS, stop_applies},
     report::created_ms,
 };
 use crate::recorder::Recorder;
@@ -368,7 +368,10 @@ impl Follower<'_> {
         }
         let has_streams = !room.streams(state).is_empty();
         let has_users = has_streams || self.has_users(room).await;
-        self.phase.class.observe(unix_ms(), has_streams, has_users)
+        let (class, now_ms) = (&mut self.phase.class, unix_ms());
+        class.has_begun |= has_streams;
+        class.observe(now_ms, has_streams, has_users);
+        class.end(now_ms, None)
     }
 
     async fn has_users(&mut self, room: &Arc<Room>) -> bool {

@@ -8,10 +8,8 @@ use longspan_access::auth::Denied;
 use longspan_proto::ids::{Room, Stream};
 use longspan_rooms::{Action, Credential, Permit, Protocol, metrics::rejected, pools::Slot};
 use longspan_streams::Streams;
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    time::timeout,
-};
+use longspan_task::silence::timeout;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::closed::Closed;

@@ -33,6 +33,8 @@ pub(super) struct Extent {
     open_groups: [u64; 2],
     has_video: bool,
     is_skipping: bool,
+    /// The controller has asked for it after its end.
+    is_witnessed: bool,
 }
 
 impl History {
@@ -63,15 +65,26 @@ impl History {
         let of_room = all
             .iter()
             .filter(|(room, _)| *room.tenant == *witness.tenant && *room.room == *witness.room);
-        let reports = of_room.map(|(_, extent)| {
-            let has_ended = has_ended(extent);
-            extent.lock().report(witness.until_ms, has_ended)
+        let reports = of_room.filter_map(|(_, extent)| {
+            let (has_ended, mut extent) = (has_ended(extent), extent.lock());
+            let own = &extent.publication;
+            witness
+                .wanted
+                .iter()
+                .find(|other| (&other.stream, other.generation) == (&own.stream, own.generation))?;
+            let report = extent.report(witness.until_ms, has_ended);
+            extent.is_witnessed |= report.end_ms > 0;
+            Some(report)
         });
-        let is_wanted = |own: &Publication| {
-            let mut wanted = witness.wanted.iter();
-            wanted.any(|other| (&other.stream, other.generation) == (&own.stream, own.generation))
-        };
-        reports.filter(is_wanted).collect()
+        reports.collect()
+    }
+
+    /// Whether the controller has yet to ask for a generation in these rooms that had a frame since this time.
+    pub(crate) fn awaits_witness(&self, rooms: &[RoomName], since_ms: u64) -> bool {
+        self.0.lock().iter().any(|(room, extent)| {
+            let extent = extent.lock();
+            rooms.contains(room) && !extent.is_witnessed && extent.publication.end_ms >= since_ms
+        })
     }
 }
 
@@ -150,6 +163,35 @@ impl Extent {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_recent_generation_awaits_the_controller_until_that_has_its_end() {
+        let room = RoomName {
+            tenant: "t".parse().unwrap(),
+            room: "math".parse().unwrap(),
+        };
+        let (history, rooms) = (History::default(), [room.clone()]);
+        let extent = history.begin(&TrackId {
+            room,
+            stream: "anna".parse().unwrap(),
+            track: "catalog".parse().unwrap(),
+            generation: longspan_proto::ids::Generation(7),
+        });
+        extent.lock().frame(Kind::Audio, true, 1_000);
+        let wanted = vec![extent.lock().publication.clone()];
+        let witness = Witness {
+            tenant: "t".into(),
+            room: "math".into(),
+            until_ms: 0,
+            wanted,
+        };
+        history.report(&witness);
+        drop(extent);
+        assert!(history.awaits_witness(&rooms, 1_000));
+        assert!(!history.awaits_witness(&rooms, 1_001) && !history.awaits_witness(&[], 0));
+        assert_eq!(history.report(&witness)[0].end_ms, 1_000);
+        assert!(!history.awaits_witness(&rooms, 1_000));
+    }
 
     #[test]
     fn a_report_ends_at_the_last_frame_or_at_the_recordings_end() {

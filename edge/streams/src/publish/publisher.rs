@@ -11,6 +11,7 @@ use longspan_clock::unix_micros;
 use longspan_media::{Content, Ingest, Ingested, Kind, Packet, Sample, VideoSource};
 use longspan_proto::{ids::Generation, own_stream::stream_of};
 use longspan_rooms::{OnAir, Permit, RightsWatch, clock::sleep_until_some, metrics::Session};
+use longspan_task::silence;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, Sleep, sleep},
@@ -74,6 +75,8 @@ pub struct Publisher {
     last_received: LastReceived,
     /// Lags behind `last_received`, so that a packet need not reset a timer.
     idle: Pin<Box<Sleep>>,
+    /// `idle` is the [last part](silence::last_part) of the wait for what follows the bytes of this time.
+    silent_since: Option<Instant>,
     session: Session,
     on_air: OnAir,
 }
@@ -148,7 +151,8 @@ impl Streams {
                 session: self.rooms.session(&permit, room),
                 withdrawn: withdrawn(self.clone(), permit).boxed(),
                 idle_limit: self.limits.publisher_idle,
-                idle: Box::pin(sleep(self.limits.publisher_idle)),
+                idle: Box::pin(sleep(Duration::ZERO)),
+                silent_since: None,
             })
         })
     }
@@ -340,11 +344,14 @@ impl Publisher {
                     return End::Superseded { own, newer };
                 }
                 () = &mut self.idle, if !self.ingest.shows_screen() => {
-                    let deadline = *self.last_received.lock() + self.idle_limit;
-                    if deadline <= Instant::now() {
+                    let received = *self.last_received.lock();
+                    if self.silent_since == Some(received) {
                         return End::Idle(self.idle_limit);
                     }
-                    self.idle.as_mut().reset(deadline);
+                    let (now, last) = (Instant::now(), silence::last_part(self.idle_limit));
+                    let due = received + self.idle_limit - last;
+                    self.silent_since = (due <= now).then_some(received);
+                    self.idle.as_mut().reset(if due <= now { now + last } else { due });
                 }
                 () = sleep_until_some(repeat_at) => self.repeat_video(),
                 Some(audience) = audience_changed(self.audience.as_mut()) => {

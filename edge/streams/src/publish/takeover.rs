@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use longspan_access::auth::Verb;
 use longspan_rooms::{Permit, origin};
+use longspan_task::silence;
 use tokio::time::timeout;
 
 use super::{
@@ -101,7 +102,7 @@ impl Takeover {
         let first = tokio::select! {
             biased;
             denied = self.permit.ended() => return Err(End::Denied(denied)),
-            first = timeout(idle_limit, media) => first.map_err(|_| End::Idle(idle_limit))?,
+            first = silence::timeout(idle_limit, media) => first.map_err(|_| End::Idle(idle_limit))?,
         };
         let Some(first) = first else {
             return Ok(None);

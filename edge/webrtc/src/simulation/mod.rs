@@ -442,4 +442,3 @@ fn mobile_trace(seed: u64) -> Vec<u64> {
     };
     (0..200).map(next).collect()
 }
-

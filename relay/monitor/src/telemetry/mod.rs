@@ -39,6 +39,7 @@ pub struct Telemetry {
     pub sources: Vec<Source>,
     files: Option<Config>,
     usage: Arc<Usage>,
+    stop: CancellationToken,
     collector: Option<Collector>,
     identity: longspan_telemetry::Node,
 }
@@ -54,6 +55,7 @@ impl Telemetry {
         Telemetry {
             observers: vec![usage.clone().observer()],
             usage,
+            stop: CancellationToken::new(),
             sources: Vec::new(),
             collector,
             files,
@@ -62,6 +64,15 @@ impl Telemetry {
                 country: node.country.clone(),
                 ..Default::default()
             },
+        }
+    }
+
+    /// When it is polled, the node produces its last rows. It returns when the controller has counted their usage.
+    pub fn hand_over(&self) -> impl Future<Output = ()> + use<> {
+        let (stop, usage) = (self.stop.clone(), self.usage.clone());
+        async move {
+            stop.cancel();
+            usage.counted().await;
         }
     }
 
@@ -77,16 +88,19 @@ impl Telemetry {
             essential("record export", export)
         });
         let sink = Sink::start(self.files, self.observers)?;
-        let (sink, stop) = (Arc::new(sink), CancellationToken::new());
+        let (sink, stop) = (Arc::new(sink), self.stop);
         let answer = essential("record queries", answer(node.clone(), sink.clone()));
-        let produced = CancellationToken::new();
+        let (produced, is_final) = (CancellationToken::new(), self.usage.is_final.clone());
         let usage = essential("usage", self.usage.run(node.clone(), produced.clone()));
         let backbone = Backbone::new(node, self.identity);
         let produce = produce(backbone, self.sources, sink, stop.clone());
         Ok(async move {
             tokio::spawn(stop.clone().run_until_cancelled_owned(answer));
             let export = export.map(tokio::spawn);
-            let producing = tokio::spawn(essential("records", produce));
+            let producing = tokio::spawn(async move {
+                essential("records", produce).await;
+                is_final.cancel();
+            });
             let usage = tokio::spawn(usage);
             role.await;
             stop.cancel();

@@ -22,6 +22,9 @@ pub struct Usage {
     backlog: Mutex<Backlog>,
     file: Option<PathBuf>,
     grown: Notify,
+    /// The node has produced its last rows.
+    pub is_final: CancellationToken,
+    collected: Notify,
 }
 
 impl Usage {
@@ -47,6 +50,8 @@ impl Usage {
             backlog: Mutex::new(stored.unwrap_or_else(|| Backlog::new(node.boot.0))),
             file,
             grown: Notify::new(),
+            is_final: CancellationToken::new(),
+            collected: Notify::new(),
         })
     }
 
@@ -73,11 +78,22 @@ impl Usage {
         })
     }
 
+    /// Returns when the controller has counted the node's last usage.
+    pub async fn counted(&self) {
+        self.is_final.cancelled().await;
+        while !self.backlog().is_empty() {
+            self.collected.notified().await;
+        }
+    }
+
     async fn answer(&self, node: Handle) {
         let mut queries = node.queries_for(|it| matches!(it, Request::Backlog(_)));
         while let Some(query) = queries.recv().await {
             if let Request::Backlog(request) = &query.request {
-                let page = self.backlog().next_page(&request.counted);
+                let mut page = self.backlog().next_page(&request.counted);
+                // The controller then asks again at once, and so says that it has counted them.
+                page.has_more |= self.is_final.is_cancelled();
+                self.collected.notify_one();
                 query.responder.reply(Reply::Backlog(page));
             }
         }

@@ -218,29 +218,25 @@ impl Edge {
         if !self.watched.is_watched(name) {
             self.register(cx, name, &mut room, &before, Vec::new());
         } else {
-            if cx.knowledge().age.is_some() {
-                let mut registries = self.near(&name.to_string());
-                let wide = self
-                    .candidates
-                    .wide(cx, name, &self.terms(name), &self.reached);
-                room.update_settings(cx, &registries, &wide);
-                self.update_state(cx, name, &mut room, &mut claims);
-                if self.watched.get(name).is_some() {
-                    registries.extend(self.candidates.wide(
-                        cx,
-                        name,
-                        &self.terms(name),
-                        &self.reached,
-                    ));
-                }
-                self.register(cx, name, &mut room, &before, registries);
-                let next = room
-                    .deadlines()
-                    .chain(claims.deadlines())
-                    .filter(|at| *at > now)
-                    .min();
-                self.due.extend(next.map(|at| (at, name.clone())));
+            let mut registries = self.near(&name.to_string());
+            let wide = self
+                .candidates
+                .wide(cx, name, &self.terms(name), &self.reached);
+            room.update_settings(cx, &registries, &wide);
+            self.update_state(cx, name, &mut room, &mut claims);
+            if self.watched.get(name).is_some() {
+                registries.extend(
+                    self.candidates
+                        .wide(cx, name, &self.terms(name), &self.reached),
+                );
             }
+            self.register(cx, name, &mut room, &before, registries);
+            let next = room
+                .deadlines()
+                .chain(claims.deadlines())
+                .filter(|at| *at > now)
+                .min();
+            self.due.extend(next.map(|at| (at, name.clone())));
             self.rooms.insert(name.clone(), room);
         }
         claims.send_releases(cx, name);
@@ -265,7 +261,7 @@ impl Edge {
             room.update_edges(cx, sent);
             let state = claims
                 .has_waiting()
-                .then(|| room.overlay(cx, name, sent).apply(sent))
+                .then(|| room.overlay(cx, name, sent).apply(sent, None))
                 .flatten();
             if !claims.decide_next(cx, room, sent, state.as_ref()) {
                 claims.settle(cx, room);

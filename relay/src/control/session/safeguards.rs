@@ -215,12 +215,17 @@ fn lost_keys(stored: &Keyring, used: &Keyring) -> Vec<String> {
 
 /// A teacher can still give a permission back.
 fn tighten(sent: &mut Restriction, kept: &Restriction) {
+    let before = sent.clone();
     sent.removed_ms = sent.removed_ms.max(kept.removed_ms);
     sent.banned_until_ms = sent.banned_until_ms.max(kept.banned_until_ms);
     if let (Some(sent), Some(kept)) = (&mut sent.permissions, kept.permissions) {
         sent.audio = sent.audio.or(kept.audio);
         sent.video = sent.video.or(kept.video);
         sent.messages = sent.messages.or(kept.messages);
+    }
+    // They no longer explain it, so the next action would undo this.
+    if *sent != before {
+        sent.decisions.clear();
     }
 }
 

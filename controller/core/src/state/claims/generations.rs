@@ -69,26 +69,25 @@ impl ClaimsMut<'_> {
                 is_repeated: true,
             };
         }
-        let proposed = claim.proposal.map(|proposal| resource::Issued {
-            generation: Generation(proposal.generation),
-            hls_base: proposal.hls_base,
-        });
+        let proposed = resource::Issued {
+            generation: Generation(claim.proposal.generation),
+            hls_base: claim.proposal.hls_base,
+        };
         // Its stream's resource has ended with the edge's lease.
-        let is_repeated = live.is_none() && proposed.is_some() && proposed == last;
+        let is_repeated = live.is_none() && Some(proposed) == last;
         // Other rooms raise the floor while a class runs behind a closed border.
         let last = last.or_else(|| self.generation_floor().filter(|_| !claim.is_settled()));
-        let issued = proposed.filter(|proposed| {
-            is_repeated || last.is_none_or(|last| last.generation < proposed.generation)
-        });
-        let issued = issued.unwrap_or_else(|| self.next_issued(claim, last));
+        let issued =
+            match is_repeated || last.map_or(0, |last| last.generation.0) < proposed.generation.0 {
+                true => proposed,
+                false => self.next_issued(claim, last),
+            };
         let resource = resource::Stream {
             origin: claim.edge.clone(),
             generation: issued.generation,
             hls_base: issued.hls_base,
             identity: claim.identity.clone(),
-            claimed_ms: claim
-                .proposal
-                .map_or(self.cx.now.unix_ms, |proposal| proposal.claimed_ms),
+            claimed_ms: claim.proposal.claimed_ms,
             paths: self.policies.path_policy_of(&claim.room),
         };
         Grant {
@@ -101,7 +100,7 @@ impl ClaimsMut<'_> {
     fn next_issued(&self, claim: &Claim, last: Option<resource::Issued>) -> resource::Issued {
         let now_ms = self.cx.now.unix_ms;
         let mut next = self.store.next_issued(last, now_ms / 1_000);
-        if claim.proposal.is_some() || !self.cx.limits.snapshot_max_age.is_zero() {
+        if claim.proposal.generation > 0 || !self.cx.limits.snapshot_max_age.is_zero() {
             next.generation = next.generation.next_at(now_ms, &claim.edge);
         }
         next

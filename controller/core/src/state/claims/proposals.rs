@@ -1,4 +1,4 @@
-//! Claims whose generations their edges have chosen (docs/decisions/autonomy.md).
+//! The generations that edges propose (docs/decisions/autonomy.md).
 
 use longspan_proto::{control::Proposal, ids::Generation, own_stream::is_owner};
 
@@ -11,23 +11,33 @@ const MAX_AHEAD_MS: u64 = 24 * 3_600_000;
 impl Claim {
     /// Whether its edge reports that the publisher is live whatever the answer.
     pub(super) fn is_settled(&self) -> bool {
-        self.proposal.is_some_and(|proposal| proposal.is_settled)
+        self.proposal.is_settled
     }
 
     /// Whether this stream resulted from it. A proposal that was too low is recognised by its time.
     pub(super) fn is_granted_as(&self, stream: &resource::Stream) -> bool {
-        let granted = stream.generation.0;
+        let (granted, proposal) = (stream.generation.0, self.proposal);
         (&stream.origin, &stream.identity) == (&self.edge, &self.identity)
-            && self.proposal.is_some_and(|proposal| {
-                proposal.generation == granted
-                    || (proposal.generation < granted && proposal.claimed_ms == stream.claimed_ms)
-            })
+            && (proposal.generation == granted
+                || ((1..granted).contains(&proposal.generation)
+                    && proposal.claimed_ms == stream.claimed_ms))
     }
 }
 
 impl ClaimsMut<'_> {
+    /// The proposal, or in place of an impossible one that of the lowest generation.
+    pub fn possible(&self, proposal: Proposal) -> Proposal {
+        match self.is_possible(&proposal) {
+            true => proposal,
+            false => Proposal {
+                claimed_ms: self.cx.now.unix_ms,
+                ..Proposal::default()
+            },
+        }
+    }
+
     /// Whether an edge of this backbone can have chosen it. Any other could use up a stream's generations.
-    pub fn is_possible(&self, proposal: &Proposal) -> bool {
+    pub(super) fn is_possible(&self, proposal: &Proposal) -> bool {
         let (generation, latest_ms) = (
             Generation(proposal.generation),
             self.cx.now.unix_ms + MAX_AHEAD_MS,
@@ -59,10 +69,7 @@ impl ClaimsMut<'_> {
         claim: &Claim,
         live: &resource::Stream,
     ) -> Result<(), ClaimError> {
-        let is_later = claim.is_settled()
-            && claim
-                .proposal
-                .is_some_and(|proposal| proposal.generation <= live.generation.0);
+        let is_later = claim.is_settled() && claim.proposal.generation <= live.generation.0;
         let may_replace = live.identity == claim.identity
             || is_owner(&claim.stream, &claim.identity)
             || self.is_decided(claim)
@@ -91,7 +98,8 @@ impl ClaimsMut<'_> {
     pub fn can_grant_in_memory(&self, claim: &Claim) -> bool {
         let is_recent =
             |since| self.cx.now.time.saturating_since(since) < self.cx.limits.snapshot_max_age;
-        claim.proposal.is_some()
+        // Without the store nothing tells by how much the lowest generation has to be raised.
+        claim.proposal.generation > 0
             && self.store.lost_since().is_some_and(is_recent)
             && !self.claims.is_busy(&claim.room, &claim.stream)
     }

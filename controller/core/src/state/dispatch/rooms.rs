@@ -73,9 +73,7 @@ impl State {
     /// A publisher requests a stream.
     pub(crate) fn claim(&mut self, id: RequestId, mut claim: Claim) {
         let mut claims = self.claims_mut();
-        claim.proposal = claim
-            .proposal
-            .filter(|proposal| claims.is_possible(proposal));
+        claim.proposal = claims.possible(claim.proposal);
         if claims.can_grant_in_memory(&claim) {
             let grant = claims.grant_in_memory(&claim);
             let answer = grant.map(|grant| self.stream_granted(&claim, grant));

@@ -175,8 +175,8 @@ pub struct Claim {
     pub stream: Stream,
     /// The publisher's identity.
     pub identity: String,
-    /// The generation that the edge has chosen; none: the controller chooses.
-    pub proposal: Option<Proposal>,
+    /// The generation that the edge proposes. The default is the lowest.
+    pub proposal: Proposal,
 }
 
 /// A stream was granted to a publisher.

@@ -22,6 +22,8 @@ pub enum RequestError {
     },
     /// The request cannot be granted.
     Refused(String),
+    /// Another change came first, so the request may succeed if it is repeated.
+    Conflict(String),
     /// The store cannot be reached, or did not answer.
     Unavailable(String),
 }

@@ -8,6 +8,7 @@ use longspan_proto::{
     control,
     ids::{Region, RoomName, Tenant},
 };
+use longspan_room::restriction::is_in_effect;
 use longspan_topology::policy::Mode;
 
 use super::Policies;
@@ -17,6 +18,9 @@ use crate::state::{
     rooms::Rooms,
     store::set_entry,
 };
+
+/// The lifted restrictions that a room's edges get: the newest.
+const LIFTED: usize = 1_000;
 
 impl Policies {
     pub fn quotas(&self, tenant: &Tenant) -> Quotas {
@@ -38,23 +42,7 @@ impl Policies {
     ) -> control::RoomControl {
         let resource = self.controls.get(name).cloned().unwrap_or_default();
         let quotas = self.quotas(&name.tenant);
-        let restrictions = self.restrictions(cx, name).into_iter();
-        let restrictions = restrictions.map(|it| control::Restriction {
-            identity: it.identity,
-            removed_ms: it.removed_ms,
-            banned_until_ms: it.banned_until_ms,
-            permissions: Some(control::Permissions {
-                audio: it.permissions.audio,
-                video: it.permissions.video,
-                messages: it.permissions.messages,
-            }),
-        });
-        let stopped = resource.stopped.iter();
-        let stopped = stopped.map(|(stream, stop)| control::StoppedStream {
-            stream: stream.to_string(),
-            stopped_ms: stop.at_ms,
-            until_ms: stop.until_ms,
-        });
+        let (restrictions, lifted) = self.restrictions(cx, name);
         let created = resource.is_created().then_some(&resource);
         let (tenant, (empty_timeout_s, departure_timeout_s)) =
             (self.tenants.get(&name.tenant), resource.livekit_timeouts());
@@ -63,14 +51,12 @@ impl Policies {
             livekit_chat: tenant.is_some_and(|it| it.livekit_chat),
             empty_timeout_s,
             departure_timeout_s,
-            ended_ms: resource.ended_ms,
-            closed_until_ms: resource.closed_until_ms,
             max_participants: created.and_then(|it| it.max_participants).unwrap_or(0),
             metadata: created
                 .and_then(|it| it.metadata.clone())
                 .unwrap_or_default(),
-            restrictions: restrictions.collect(),
-            stopped: stopped.collect(),
+            restrictions,
+            lifted,
             quota_viewers: quotas.viewers,
             quota_bps: quotas.mbps.map(|mbps| (mbps * 1e6) as u64),
             recording: resource.recording.clone().unwrap_or_default(),
@@ -80,17 +66,28 @@ impl Policies {
             p2p: self.has_p2p(name),
             exceeded_quota_rooms: rooms.exceeded_room_quota(cx, self, name),
             starts_ms: created.and_then(|control| control.starts_ms).unwrap_or(0),
+            ..resource.state()
         }
     }
 
-    /// A room's restrictions that are in effect, ordered by identity.
-    pub fn restrictions(&self, cx: &Context, name: &RoomName) -> Vec<resource::Restriction> {
+    /// A room's restrictions that are in effect, and those that were lifted, each ordered by identity.
+    pub fn restrictions(
+        &self,
+        cx: &Context,
+        name: &RoomName,
+    ) -> (Vec<control::Restriction>, Vec<control::Restriction>) {
         let ended_ms = self.controls.get(name).map_or(0, |it| it.ended_ms);
         let all = self.restrictions.get(name).into_iter().flatten();
-        let current = all.filter_map(|(_, it)| it.in_effect(cx.now.unix_ms, ended_ms));
-        let mut current: Vec<_> = current.collect();
-        current.sort_unstable_by(|a, b| a.identity.cmp(&b.identity));
-        current
+        let all = all.map(|(_, it)| it.current(cx.now.unix_ms, ended_ms));
+        let (mut current, mut lifted): (Vec<_>, Vec<_>) = all.partition(is_in_effect);
+        let newest_ms = |it: &control::Restriction| it.decisions.iter().map(|it| it.at_ms).max();
+        lifted.retain(|it| newest_ms(it) > Some(0));
+        lifted.sort_by_cached_key(|it| std::cmp::Reverse(newest_ms(it)));
+        lifted.truncate(LIFTED);
+        for all in [&mut current, &mut lifted] {
+            all.sort_unstable_by(|a, b| a.identity.cmp(&b.identity));
+        }
+        (current, lifted)
     }
 
     /// How a room was created or ended; none if it was neither.

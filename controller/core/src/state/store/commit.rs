@@ -17,8 +17,6 @@ use crate::state::{
     key::Key,
 };
 
-const CONFLICT: &str = "was modified concurrently; check its state and retry";
-
 /// New values of resources.
 pub(crate) struct Change {
     /// Gets the result.
@@ -31,13 +29,6 @@ pub(crate) struct Change {
     pub event: Option<Event>,
     /// The actor in the audit record; none: this controller.
     pub audit_actor: Option<String>,
-}
-
-impl RequestError {
-    /// Whether another change came first, so that the request may succeed if it is repeated.
-    pub fn is_conflict(&self) -> bool {
-        matches!(self, RequestError::Refused(why) if why.ends_with(CONFLICT))
-    }
 }
 
 impl Store {
@@ -106,7 +97,9 @@ impl Store {
 /// Why an operator's change was not committed: `subject` "was changed" or "is moved".
 pub(crate) fn refusal(why: Error, subject: impl Display, change: &str) -> RequestError {
     match why {
-        Error::Conflict => RequestError::Refused(format!("{subject} {CONFLICT}")),
+        Error::Conflict => RequestError::Conflict(format!(
+            "{subject} was modified concurrently; check its state and retry"
+        )),
         why => {
             RequestError::Unavailable(format!("{why}; it is unknown whether {subject} {change}"))
         }

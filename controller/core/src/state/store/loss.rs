@@ -14,7 +14,7 @@ use longspan_proto::{
     ids::{Generation, RoomName, Tenant},
     time::Time,
 };
-use longspan_store::{self as store, ELECTION, Revision, audit, decode, encode};
+use longspan_store::{self as store, ELECTION, Resource, Revision, audit, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::{Store, StoredValue, commit::Change};
@@ -266,7 +266,8 @@ impl Store {
                     format!("the settings of tenant {tenant}")
                 }
                 Key::Platform(PlatformKey::Restriction((room, _))) => {
-                    let restriction: resource::Restriction = decode(&kept.value)?;
+                    let restriction: resource::Restriction =
+                        decode(&kept.value).filter(|it| !Resource::is_over(it))?;
                     format!("the restriction of {} in room {room}", restriction.identity)
                 }
                 _ => return None,

@@ -596,7 +596,7 @@ fn claim_delayed_on_an_old_connection_is_refused() {
     let (mut world, _) = class();
     let known = &world.state().nodes[&node("hk-edge-1")];
     let stuck = Claim {
-        proposal: None,
+        proposal: Default::default(),
         session: known.lease,
         conn: known.conn,
         edge: node("hk-edge-1"),

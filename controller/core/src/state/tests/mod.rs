@@ -365,7 +365,7 @@ impl World {
         let id = self.next_id();
         let known = self.controllers[index].state.nodes.get(&node(edge));
         let claim = Claim {
-            proposal: None,
+            proposal: Default::default(),
             session: known.map_or(0, |n| n.lease),
             conn: known.and_then(|n| n.conn),
             edge: node(edge),

@@ -237,7 +237,7 @@ fn conflicting_change_or_lost_store_changes_nothing() {
     assert_eq!(world.controllers[0].override_answers[&first], CHANGED);
     let answer = &world.controllers[0].override_answers[&second];
     assert!(
-        matches!(answer, Err(RequestError::Refused(why)) if why.contains("modified concurrently")),
+        matches!(answer, Err(RequestError::Conflict(why)) if why.contains("modified concurrently")),
         "{answer:?}"
     );
     assert_eq!(state_of(&world, 0, "hk-relay-1"), "cordoned");

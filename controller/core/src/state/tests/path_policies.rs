@@ -179,7 +179,7 @@ fn concurrent_new_classes_do_not_share_a_number() {
     assert_eq!(class(kept.remove(&first).unwrap().unwrap()), 1);
     let refused = kept.remove(&second).unwrap().unwrap_err();
     assert!(
-        matches!(&refused, RequestError::Refused(why) if why.contains("retry")),
+        matches!(&refused, RequestError::Conflict(why) if why.contains("retry")),
         "{refused:?}"
     );
     assert_eq!(

@@ -50,7 +50,11 @@ fn request(world: &mut World, name: &str, retention: Option<Retention>) -> RoomP
 
 fn refused(world: &mut World, index: usize, id: RequestId) -> String {
     match world.controllers[index].policy_answers.remove(&id) {
-        Some(Err(RequestError::Refused(why) | RequestError::Unavailable(why))) => why,
+        Some(Err(
+            RequestError::Refused(why)
+            | RequestError::Conflict(why)
+            | RequestError::Unavailable(why),
+        )) => why,
         other => panic!("{other:?}"),
     }
 }

@@ -49,7 +49,7 @@ fn propose(
         room: room("class"),
         stream: stream("teacher"),
         identity: identity.into(),
-        proposal: Some(proposal),
+        proposal,
     };
     world.input(index, Input::Claim(id, claim));
     world.settle();

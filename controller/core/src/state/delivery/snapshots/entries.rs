@@ -68,7 +68,12 @@ impl DeliveryMut<'_> {
         default: &RoomState,
     ) -> Option<Entry> {
         let mut state = self.settings(name);
-        let has_settings = state != *default;
+        // What only orders late actions is no reason for an entry.
+        let mut bare = state.clone();
+        if let Some(control) = &mut bare.control {
+            (control.decided_ms, control.lifted) = Default::default();
+        }
+        let has_settings = bare != *default;
         state.room = name.room.to_string();
         let elsewhere = has_settings.then(|| self.value_abroad(name, state.clone()));
         if let Some(room) = self.rooms.get(name)
@@ -123,6 +128,7 @@ impl DeliveryMut<'_> {
         control
             .stopped
             .retain(|stop| self.cx.now.unix_ms < stop.until_ms);
+        control.lifted.clear();
         if control.metadata.len() > MAX_COMMON_METADATA {
             control.metadata.clear();
         }

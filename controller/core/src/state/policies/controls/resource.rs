@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use longspan_api::{Permissions, Quotas};
-use longspan_proto::ids::{self, Region, RoomName, Stream};
+use longspan_proto::{
+    control::{self, Decision, RoomControl, StoppedStream},
+    ids::{self, Region, RoomName, Stream},
+};
+use longspan_room::restriction::{self, LASTS_MS};
 use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
 use crate::state::{key, resource::Policy};
 
 pub(in crate::state) const DAY_MS: u64 = 24 * 3_600_000;
-/// How long permissions last if their room is not ended before: longer than any class.
-const PERMISSIONS_MS: u64 = DAY_MS;
 
 /// How long a created room lasts without use: longer than a summer holiday.
 pub(in crate::state) const UNUSED_MS: u64 = 180 * DAY_MS;
@@ -87,6 +89,8 @@ pub struct Control {
     pub used_ms: Option<u64>,
     /// When it was ended last.
     pub ended_ms: u64,
+    /// When it was last created or ended, also if it was so already.
+    pub decided_ms: u64,
     /// It refuses participants until then.
     pub closed_until_ms: u64,
     /// The application's text.
@@ -137,15 +141,53 @@ pub struct Dispatch {
 }
 
 /// A stopped stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop {
     /// When it was stopped.
     pub at_ms: u64,
     /// It cannot be published before then.
     pub until_ms: u64,
+    /// What those follow from.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub decisions: Vec<Decision>,
 }
 
 impl Control {
+    /// The part to which [room actions](longspan_room::apply) apply.
+    pub fn state(&self) -> RoomControl {
+        let stopped = self.stopped.iter().map(|(stream, stop)| StoppedStream {
+            stream: stream.to_string(),
+            stopped_ms: stop.at_ms,
+            until_ms: stop.until_ms,
+            decisions: stop.decisions.clone(),
+        });
+        RoomControl {
+            ended_ms: self.ended_ms,
+            decided_ms: self.decided_ms.max(self.created_ms),
+            closed_until_ms: self.closed_until_ms,
+            stopped: stopped.collect(),
+            ..RoomControl::default()
+        }
+    }
+
+    /// Takes what an action has made of that part.
+    pub fn set_state(&mut self, state: RoomControl) {
+        if state.decided_ms > self.decided_ms.max(self.created_ms) {
+            self.decided_ms = state.decided_ms;
+            self.dispatches.clear();
+        }
+        (self.ended_ms, self.closed_until_ms) = (state.ended_ms, state.closed_until_ms);
+        let stopped = state.stopped.into_iter().filter_map(|it| {
+            let stop = Stop {
+                at_ms: it.stopped_ms,
+                until_ms: it.until_ms,
+                decisions: it.decisions,
+            };
+            Some((it.stream.parse().ok()?, stop))
+        });
+        self.stopped = stopped.collect();
+    }
+
     /// The index of those with an [`unjoined_deadline`](Control::unjoined_deadline).
     pub const UNJOINED: &str = "unjoined";
 
@@ -223,9 +265,7 @@ impl Resource for Control {
         let is_abandoned = self
             .used_ms
             .is_some_and(|used_ms| used_ms.max(starts_ms) + UNUSED_MS < now_ms);
-        (!self.is_created() || is_abandoned)
-            && self.recording.is_none()
-            && last + PERMISSIONS_MS < now_ms
+        (!self.is_created() || is_abandoned) && self.recording.is_none() && last + LASTS_MS < now_ms
     }
 }
 
@@ -243,38 +283,46 @@ pub struct Restriction {
     pub permissions: Permissions,
     /// When the permissions were changed.
     pub permissions_ms: u64,
-    /// Where the permissions for audio, video and messages come from.
-    #[serde(skip_serializing_if = "has_no_origin")]
-    pub origins: [Origin; 3],
-}
-
-/// Orders a permission against room actions that arrive late.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
-    /// The revision of rooms' states just before a controller last withdrew it.
-    pub revision: u64,
-    /// The time of the last room action that withdrew it, or knowingly gave it back.
-    pub action_ms: u64,
-}
-
-fn has_no_origin(origins: &[Origin; 3]) -> bool {
-    *origins == [Origin::default(); 3]
+    /// What the other fields follow from. They are kept for a day after all is lifted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub decisions: Vec<Decision>,
 }
 
 impl Restriction {
-    /// The parts that have not expired, in a room that was last ended at `ended_ms`. None if nothing is left.
-    pub fn in_effect(&self, now_ms: u64, ended_ms: u64) -> Option<Restriction> {
-        let mut current = self.clone();
-        if self.permissions_ms <= ended_ms || self.permissions_ms + PERMISSIONS_MS < now_ms {
-            current.permissions = Permissions::default();
+    /// The parts that have not expired, in a room that was last ended at `ended_ms`.
+    pub fn current(&self, now_ms: u64, ended_ms: u64) -> control::Restriction {
+        let Permissions {
+            audio,
+            video,
+            messages,
+        } = self.permissions;
+        let mut current = control::Restriction {
+            identity: self.identity.clone(),
+            removed_ms: self.removed_ms,
+            banned_until_ms: self.banned_until_ms,
+            permissions: Some(control::Permissions {
+                audio,
+                video,
+                messages,
+            }),
+            decisions: self.decisions.clone(),
+        };
+        restriction::complete(&mut current, self.permissions_ms);
+        restriction::expire(&mut current, now_ms, ended_ms);
+        current
+    }
+}
+
+impl From<control::Restriction> for Restriction {
+    fn from(it: control::Restriction) -> Restriction {
+        Restriction {
+            permissions_ms: restriction::permissions_ms(&it),
+            identity: it.identity,
+            removed_ms: it.removed_ms,
+            banned_until_ms: it.banned_until_ms,
+            permissions: it.permissions.unwrap_or_default().into(),
+            decisions: it.decisions,
         }
-        if self.banned_until_ms <= now_ms {
-            current.banned_until_ms = 0;
-        }
-        let is_left = current.removed_ms > 0
-            || current.banned_until_ms > 0
-            || current.permissions != Permissions::default();
-        is_left.then_some(current)
     }
 }
 
@@ -298,7 +346,11 @@ impl Resource for Restriction {
     }
 
     fn has_expired(&self, now_ms: u64) -> bool {
-        self.in_effect(now_ms, 0).is_none()
+        self.current(now_ms, 0).decisions.is_empty()
+    }
+
+    fn is_over(&self) -> bool {
+        (self.removed_ms, self.banned_until_ms, self.permissions) == Default::default()
     }
 }
 
@@ -317,21 +369,24 @@ mod tests {
             permissions_ms: at,
             ..Restriction::default()
         };
-        assert_eq!(muted.in_effect(at + DAY_MS, at - 1), Some(muted.clone()));
-        assert_eq!(muted.in_effect(at + DAY_MS + 1, 0), None);
-        assert_eq!(muted.in_effect(at + 2, at + 1), None);
+        let audio = |now_ms, ended_ms| muted.current(now_ms, ended_ms).permissions?.audio;
+        assert_eq!(audio(at + DAY_MS, at - 1), Some(false));
+        assert_eq!(audio(at + DAY_MS + 1, 0), None);
+        assert_eq!(audio(at + 2, at + 1), None);
+        assert!(muted.has_expired(at + DAY_MS + 1));
         let banned = Restriction {
             removed_ms: at,
             banned_until_ms: at + 40 * DAY_MS,
             ..Restriction::default()
         };
-        let after = |days| banned.in_effect(at + days * DAY_MS, at + 1);
-        assert_eq!(after(39), Some(banned.clone()));
-        let removed = Restriction {
-            banned_until_ms: 0,
-            ..banned.clone()
+        let after = |days| {
+            let current = banned.current(at + days * DAY_MS, at + 1);
+            (current.removed_ms, current.banned_until_ms)
         };
-        assert_eq!(after(40), Some(removed));
+        assert_eq!(
+            [after(39), after(40)],
+            [(at, banned.banned_until_ms), (at, 0)]
+        );
         assert!(!banned.has_expired(at + 36_500 * DAY_MS));
     }
 

@@ -1,0 +1,240 @@
+//! Creates rooms, and keeps their settings. Each change is stored, then confirmed by the room's edges.
+//!
+//! * `moderation`: ends them, and restricts their participants and streams.
+
+mod moderation;
+
+use std::{sync::Arc, time::Duration};
+
+use longspan_api::Applied;
+pub use longspan_api::moderation::{CLOSED_FOR, STOPPED_FOR};
+use longspan_clock::unix_ms;
+use longspan_core::state::{
+    controls::resource::{Control, Restriction},
+    query,
+};
+use longspan_proto::{
+    control::query::Request,
+    ids::{Region, RoomName},
+};
+use longspan_store::{Author, BULK, Collection, Resource, Transaction};
+use tokio::time::sleep;
+
+pub(crate) use self::moderation::audit;
+use crate::{Error, context::Context};
+
+/// A room's metadata, in bytes.
+pub const MAX_METADATA: usize = 4_096;
+
+/// How often the use of created rooms is recorded.
+const USE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The settings of a new room.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// The application's text.
+    pub metadata: Option<String>,
+    /// The participant limit.
+    pub max_participants: Option<u32>,
+    /// It ends when it has been empty for this long.
+    pub end_when_empty: Option<Duration>,
+    /// It admits only room administrators before this time, Unix ms.
+    pub starts_ms: Option<u64>,
+    /// Its expected size.
+    pub expected: longspan_api::Expected,
+    /// It opts in to P2P delivery.
+    pub p2p: bool,
+    /// Its home region; none: its tenant's.
+    pub home: Option<Region>,
+    /// When its video is transcoded; none: on demand.
+    pub transcoding: Option<longspan_api::Transcoding>,
+}
+
+/// Creates a room without settings, unless it is created.
+fn open(control: &mut Control) {
+    if !control.is_created() {
+        *control = Control {
+            created_ms: unix_ms().max(control.ended_ms + 1),
+            ended_ms: control.ended_ms,
+            recording: control.recording.take(),
+            is_recording_interrupted: control.is_recording_interrupted,
+            ..Control::default()
+        };
+    }
+    control.used_ms = Some(unix_ms());
+}
+
+/// See the [module](self).
+#[derive(Clone)]
+pub struct Rooms {
+    cx: Context,
+    controls: Collection<Control>,
+    restrictions: Collection<Restriction>,
+}
+
+impl Rooms {
+    pub(crate) fn new(cx: &Context) -> Rooms {
+        Rooms {
+            cx: cx.clone(),
+            controls: cx.leader.collection(),
+            restrictions: cx.leader.collection(),
+        }
+    }
+
+    /// How a room was created or ended; none if it was neither.
+    pub(crate) async fn control(&self, room: &RoomName) -> Result<Option<Arc<Control>>, Error> {
+        Ok(self.controls.read().await?.get(room).cloned())
+    }
+
+    /// Fails if the limit of rooms would refuse this one now. Requires the cache, as after [`control`](Self::control).
+    pub(crate) fn check_limit(&self, room: &RoomName) -> Result<(), Error> {
+        let mut discarded = Transaction::default();
+        Ok(self
+            .controls
+            .put(&mut discarded, room, &Control::default())?)
+    }
+
+    /// Creates a room, reopens it, or replaces its settings.
+    pub async fn create(
+        &self,
+        room: &RoomName,
+        settings: Settings,
+        author: &Author,
+    ) -> Result<Applied, Error> {
+        let created = self.confirmed(room, |tx| {
+            let mut control = self.controls.get(tx, room)?.unwrap_or_default();
+            open(&mut control);
+            control.decided_ms = control.decided_ms.max(unix_ms());
+            control.end_unjoined_ms = None;
+            control.metadata.clone_from(&settings.metadata);
+            control.p2p = settings.p2p;
+            control.home.clone_from(&settings.home);
+            control.transcoding.clone_from(&settings.transcoding);
+            control.starts_ms = settings.starts_ms;
+            control.expected.clone_from(&settings.expected);
+            if control.is_before_start(unix_ms()) {
+                control.started_ms = 0;
+            }
+            control.max_participants = settings.max_participants;
+            control.end_when_empty_ms = settings.end_when_empty.map(|time| time.as_millis() as u64);
+            tx.audit(author, Control::KIND, room, "created");
+            Ok(self.controls.put(tx, room, &control)?)
+        });
+        created.await
+    }
+
+    /// Changes some settings of a room, which is created if necessary. `change` learns whether it was.
+    pub(crate) async fn amend(
+        &self,
+        room: &RoomName,
+        author: &Author,
+        change: impl Fn(&mut Control, bool) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let amended = self.confirmed(room, |tx| {
+            let mut control = self.controls.get(tx, room)?.unwrap_or_default();
+            let is_new = !control.is_created();
+            open(&mut control);
+            change(&mut control, is_new)?;
+            tx.audit(author, Control::KIND, room, "created");
+            Ok(self.controls.put(tx, room, &control)?)
+        });
+        amended.await.map(drop)
+    }
+
+    /// Ends the rooms that nobody has joined in time.
+    pub(crate) async fn end_unjoined(&self) -> Result<(), Error> {
+        let is_due = |control: &Control| {
+            control
+                .unjoined_deadline()
+                .is_some_and(|at_ms| at_ms <= unix_ms())
+        };
+        let due = Vec::from_iter(
+            self.controls
+                .view()?
+                .find(Control::UNJOINED)
+                .filter(|(_, it)| is_due(it))
+                .map(|(room, _)| room.clone()),
+        );
+        for room in due.into_iter().take(BULK) {
+            let name = room.clone();
+            // A class may have begun behind a closed border.
+            let is_empty = self.cx.backbone.inspect(move |state| {
+                let room = query::room_activity(state, &name);
+                !(room.has_sessions || room.is_uncertain || room.is_unheard)
+                    && query::with_unseen_users(state, vec![name]).is_empty()
+            });
+            if is_empty.await? {
+                self.end(&room, Duration::ZERO, &self.cx.author("nobody has joined"))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the created rooms that are in use from expiring, until it is dropped.
+    pub(crate) async fn record_use(&self) {
+        loop {
+            sleep(USE_INTERVAL).await;
+            let due = self.cx.backbone.inspect(query::rooms_with_use_due).await;
+            for rooms in due.unwrap_or_default().chunks(BULK) {
+                let set =
+                    |control: &mut Control| control.used_ms = control.is_created().then(unix_ms);
+                let recorded = self
+                    .cx
+                    .change(|tx| rooms.iter().try_for_each(|room| self.update(tx, room, set)));
+                if let Err(why) = recorded.await {
+                    tracing::debug!(%why, "cannot record the use of rooms");
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Leaves only what keeps an ended room closed, and what its recording needs to end.
+    pub(crate) fn forget(&self, tx: &mut Transaction, room: &RoomName) -> Result<(), Error> {
+        self.update(tx, room, |control| {
+            *control = Control {
+                ended_ms: control.ended_ms,
+                decided_ms: control.decided_ms,
+                closed_until_ms: control.closed_until_ms,
+                recording: control.recording.take(),
+                ..Control::default()
+            }
+        })
+    }
+
+    /// Changes the control of a room, which need not have been created.
+    pub(crate) fn update<T>(
+        &self,
+        tx: &mut Transaction,
+        room: &RoomName,
+        change: impl FnOnce(&mut Control) -> T,
+    ) -> Result<T, Error> {
+        let before = self.controls.get(tx, room)?.unwrap_or_default();
+        let mut control = before.clone();
+        let result = change(&mut control);
+        if control != before {
+            self.controls.put_beyond_limit(tx, room, &control)?;
+        }
+        Ok(result)
+    }
+
+    /// Commits a change, and waits until the room's edges enforce it.
+    async fn confirmed(
+        &self,
+        room: &RoomName,
+        plan: impl FnMut(&mut Transaction) -> Result<(), Error>,
+    ) -> Result<Applied, Error> {
+        self.cx.change_state(plan).await?;
+        self.confirm(room).await
+    }
+
+    /// Waits until the room's edges enforce what the state has.
+    async fn confirm(&self, room: &RoomName) -> Result<Applied, Error> {
+        let (backbone, name) = (&self.cx.backbone, room.clone());
+        let (confirm, edges) = backbone
+            .inspect(move |state| query::confirmation(state, &name))
+            .await?;
+        Ok(backbone.broadcast(edges, Request::Confirm(confirm)).await.1)
+    }
+}
