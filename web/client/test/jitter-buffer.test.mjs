@@ -19,11 +19,18 @@ test("repaired loss, a publisher's pauses and silence add no delay", () => {
   }
 });
 
-test("freezes and short gaps from loss delay only the video, until the loss has ended", () => {
+test("freezes and short gaps from loss delay only a speaker's video, until the loss has ended", () => {
   const run = connection();
-  assert.deepEqual(run(10_000, { nackCount: 1, freezeCount: 1, concealedSamples: 2_880 }), { audio: 0, video: MAX_LAG_MS });
+  assert.deepEqual(run(10_000, { nackCount: 1, freezeCount: 1, concealedSamples: 2_880 }, true), { audio: 0, video: MAX_LAG_MS });
   assert.equal(run(60_000, { nackCount: 1 }).video, MAX_LAG_MS);
   assert.equal(run(2 * CALM_MS, {}).video, 0);
+});
+
+test("a listener's audio waits too once her video freezes again", () => {
+  const [run, freeze] = [connection(), { nackCount: 1, freezeCount: 1 }];
+  run(200, {});
+  assert.deepEqual(run(200, freeze), { audio: 0, video: MAX_LAG_MS });
+  assert.deepEqual(run(400, freeze), { audio: LISTENING_MS, video: MAX_LAG_MS });
 });
 
 test("fades delay a listener's audio, until they have ended or she speaks", () => {

@@ -1,5 +1,6 @@
 // Lengthens WebRTC's jitter buffers on a link that loses packets, so that retransmissions come in time. Browsers allow for
-// one round trip at most. Audio has its redundancy, so its buffer grows only for a listener whose link fades.
+// one round trip at most. Audio has its redundancy, so its buffer grows only for a listener: if her link fades, or
+// her video freezes although it lags as much as it may.
 // Pure: time is an argument, in ms.
 
 /** The longest audio buffer of a listener. A browser catches up on this much within 3 s when she goes on stage. */
@@ -39,8 +40,9 @@ export class JitterBuffer {
     this.last = total;
     if (total.requests > last.requests) this.lostAt = now;
     const isLossy = now - this.lostAt < BLAME_MS;
-    if (isLossy && total.freezes > last.freezes) reserve.video += INCREASE_MS;
-    if (isLossy && total.concealed - last.concealed >= FADE_MS * SAMPLES_PER_MS) [reserve.audio, this.fadedAt] = [reserve.audio + INCREASE_MS, now];
+    const [isFrozen, hasFaded] = [total.freezes > last.freezes, total.concealed - last.concealed >= FADE_MS * SAMPLES_PER_MS];
+    if (isLossy && (hasFaded || (isFrozen && reserve.video >= MAX_LAG_MS))) [reserve.audio, this.fadedAt] = [reserve.audio + INCREASE_MS, now];
+    if (isLossy && isFrozen) reserve.video += INCREASE_MS;
     const decrease = (causedAt: number): number => (now - causedAt > CALM_MS ? DECREASE * (now - last.now) : 0);
     reserve.audio = Math.max(0, Math.min(reserve.audio - decrease(this.fadedAt), isSpeaking ? 0 : LISTENING_MS));
     reserve.video = Math.max(0, Math.min(reserve.video - decrease(this.lostAt), MAX_LAG_MS));

@@ -2,10 +2,12 @@
 // makes a conversation lag. Here audio waits only for video that is always late, as after a transcoder.
 // Pure: time is an argument, in ms.
 
-import { MAX_LAG_MS, type Reserve } from "./jitter-buffer.js";
+import type { Reserve } from "./jitter-buffer.js";
 
 /** How much later video may always arrive before a listener's audio waits for it. ITU-R BT.1359: viewers accept 90 ms. */
 const LISTENING_LAG_MS = 80;
+/** The same while she speaks. */
+const SPEAKING_LAG_MS = 200;
 /** For how long video must have been late for that. */
 export const STEADY_MS = 4_000;
 /** Video stands still for as long as its buffer grows, so that happens in steps. Smaller changes are not worth making. */
@@ -36,7 +38,7 @@ export class LipSync {
     const skews = this.skews.map(({ ms }) => ms).sort((a, b) => a - b);
     const [least = 0, usual = 0] = [skews[0], skews[skews.length >> 1]];
     const isSteady = now - (this.skews[0]?.at ?? now) >= STEADY_MS;
-    this.approach("audio", Math.max(reserve.audio, isSteady ? least - (isSpeaking ? MAX_LAG_MS : LISTENING_LAG_MS) : 0));
+    this.approach("audio", Math.max(reserve.audio, isSteady ? least - (isSpeaking ? SPEAKING_LAG_MS : LISTENING_LAG_MS) : 0));
     this.approach("video", Math.max(this.targets.audio, this.audioBuffer) - usual + reserve.video);
     return { ...this.targets };
   }
