@@ -81,10 +81,7 @@ pub fn sign(id: &str, secret: &str, grant: &Grant<'_>) -> Outcome<String> {
         kid: Some(id.to_owned()),
         ..Header::new(Algorithm::HS256)
     };
-    jsonwebtoken::encode(
-        &header,
-        &claims,
-        &EncodingKey::from_secret(secret.as_bytes()),
-    )
-    .map_err(|error| Failure::failed(format!("cannot sign the token: {error}")))
+    EncodingKey::from_secret(secret.as_bytes())
+        .and_then(|key| jsonwebtoken::encode(&header, &claims, &key))
+        .map_err(|error| Failure::failed(format!("cannot sign the token: {error}")))
 }

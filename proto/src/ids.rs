@@ -172,36 +172,68 @@ fn unreserved(c: char) -> bool {
 
 name!(
     /// A node's name. It is unique in the backbone and also stands in the node's certificate.
-    NodeId, "node id", 63, "a-z, 0-9 and -", slug
+    NodeId,
+    "node id",
+    63,
+    "a-z, 0-9 and -",
+    slug
 );
 name!(
     /// A region, such as `cn-beijing`.
-    Region, "region", 63, "a-z, 0-9 and -", slug
+    Region,
+    "region",
+    63,
+    "a-z, 0-9 and -",
+    slug
 );
 name!(
     /// A data centre inside a region.
-    Zone, "zone", 63, "a-z, 0-9 and -", slug
+    Zone,
+    "zone",
+    63,
+    "a-z, 0-9 and -",
+    slug
 );
 name!(
     /// A network between nodes: `internet`, or the name of a leased line.
-    Net, "net", 63, "a-z, 0-9 and -", slug
+    Net,
+    "net",
+    63,
+    "a-z, 0-9 and -",
+    slug
 );
 name!(
     /// A customer of the operator.
-    Tenant, "tenant", 64, "letters, digits and -._~", unreserved
+    Tenant,
+    "tenant",
+    64,
+    "letters, digits and -._~",
+    unreserved
 );
 name!(
     /// A tenant's classroom.
-    Room, "room", 128, "letters, digits and -._~", unreserved
+    Room,
+    "room",
+    128,
+    "letters, digits and -._~",
+    unreserved
 );
 name!(
     /// A media stream in a room. Names that begin with `@` are reserved: `@room` has the room's
     /// message tracks.
-    Stream, "stream", 128, "letters, digits and -._~@", |c| unreserved(c) || c == '@'
+    Stream,
+    "stream",
+    128,
+    "letters, digits and -._~@",
+    |c| unreserved(c) || c == '@'
 );
 name!(
     /// A track of a stream, such as `catalog`, `video` or `audio`.
-    Track, "track", 64, "letters, digits and -._~", unreserved
+    Track,
+    "track",
+    64,
+    "letters, digits and -._~",
+    unreserved
 );
 
 impl Net {

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use redb::{Database, ReadableDatabase, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use rustix::fs::{Advice, fadvise};
 
 use super::group::{DiskWrite, MemberId, StoredLog};
@@ -113,7 +113,6 @@ impl Disk {
 
     /// All groups with a record.
     pub fn groups(&self) -> Result<Vec<GroupEntry>, DiskError> {
-        use redb::ReadableTable;
         let txn = self.db.begin_read()?;
         let (members, previous) = (txn.open_table(MEMBERS)?, txn.open_table(PREVIOUS_MEMBERS)?);
         let mut groups = Vec::new();
@@ -140,7 +139,6 @@ impl Disk {
 
     /// The groups that this relay belongs to, and its member ids.
     pub fn members(&self) -> Result<Vec<(u64, MemberId)>, DiskError> {
-        use redb::ReadableTable;
         let table = self.db.begin_read()?.open_table(MEMBERS)?;
         let mut members = Vec::new();
         for row in table.iter()? {
@@ -212,7 +210,8 @@ impl Disk {
         if let Some(hard) = txn.open_table(HARD)?.get(group)? {
             stored.hard_state = hard.value().to_vec().into();
         }
-        let snapshot = txn.open_table(SNAPSHOTS)?.get(group)?;
+        let snapshots = txn.open_table(SNAPSHOTS)?;
+        let snapshot = snapshots.get(group)?;
         stored.snapshot = snapshot.map(|snapshot| snapshot.value().to_vec().into());
         let entries = txn.open_table(ENTRIES)?;
         for row in entries.range((group, 0)..=(group, u64::MAX))? {
@@ -267,13 +266,11 @@ fn read_id(db: &Database) -> Result<Option<u64>, DiskError> {
     if txn.list_tables()?.count() < TABLES {
         return Ok(None);
     }
-    let id = txn.open_table(FILE)?.get(())?;
-    Ok(id.map(|id| id.value()))
+    Ok(txn.open_table(FILE)?.get(())?.map(|id| id.value()))
 }
 
 /// Creates the missing tables, and sets the id if there is none.
 fn create_tables(db: &Database, new_id: u64) -> Result<u64, DiskError> {
-    use redb::ReadableTable;
     let txn = db.begin_write()?;
     txn.open_table(MEMBERS)?;
     txn.open_table(HARD)?;

@@ -96,7 +96,7 @@ impl Folder {
         {
             return Ok(pem);
         }
-        let pem = KeyPair::generate()
+        let pem = longspan_tls::authority::new_key()
             .map_err(Failure::failed)?
             .serialize_pem();
         write_private(&file, pem.as_bytes())?;

@@ -9,7 +9,7 @@ pub fn sign(key_id: Option<&str>, secret: &str, claims: &Value) -> String {
         kid: key_id.map(str::to_owned),
         ..Header::default()
     };
-    let key = EncodingKey::from_secret(secret.as_bytes());
+    let key = EncodingKey::from_secret(secret.as_bytes()).expect("a secret");
     jsonwebtoken::encode(&header, claims, &key).expect("a token")
 }
 

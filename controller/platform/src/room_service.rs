@@ -189,7 +189,7 @@ impl Services {
             validation.leeway = LEEWAY;
         }
         let verify = |value: &String| {
-            let value = DecodingKey::from_secret(value.as_bytes());
+            let value = DecodingKey::from_secret(value.as_bytes())?;
             jsonwebtoken::decode::<Claims>(&request.token, &value, &validation).map(drop)
         };
         let verified = secret.values.iter().map(verify).reduce(Result::or);

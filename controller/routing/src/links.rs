@@ -465,8 +465,8 @@ impl Links {
                 let terms = entry.metrics;
                 let terms = terms.map(|m| cost::terms_with_override(&m, settings.cost));
                 let beside_delay = terms.map(|t| t.jitter + t.repair + t.hop + t.operator);
-                let condition = Some(&entry.condition).filter(|_| entry.up);
-                let condition = condition.cloned().unwrap_or_default();
+                let condition = entry.up.then(|| entry.condition.clone());
+                let condition = condition.unwrap_or_default();
                 views.push(LinkMetrics {
                     from: from.clone(),
                     to: to.clone(),

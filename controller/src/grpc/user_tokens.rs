@@ -63,7 +63,8 @@ fn is_signed_for(tenant: &str, token: &str, keys: &[UserKey]) -> bool {
         id.is_none_or(|id| id == key.id)
             && bound.is_none_or(|bound| bound == tenant)
             && claims["tenant"].as_str().or(bound).unwrap_or(&default) == tenant
-            && crypto::verify(signature, text.as_bytes(), &secret, Algorithm::HS256)
+            && secret
+                .and_then(|it| crypto::verify(signature, text.as_bytes(), &it, Algorithm::HS256))
                 .unwrap_or(false)
     };
     header.alg == Algorithm::HS256 && keys.iter().any(has_signed)
@@ -86,7 +87,7 @@ mod tests {
         };
         let keys = [key("n", "north"), key("s", "south"), key("any", "")];
         let signed = |id: &str, claims: Value| {
-            let secret = EncodingKey::from_secret(format!("secret of {id}").as_bytes());
+            let secret = EncodingKey::from_secret(format!("secret of {id}").as_bytes()).unwrap();
             let token = jsonwebtoken::encode(&Header::default(), &claims, &secret).unwrap();
             is_signed_for("north", &token, &keys)
         };

@@ -153,14 +153,15 @@ impl Running {
         self.shutdown.cancel();
         let task = self.task.take().expect("it runs");
         within("it stops", task).await.expect("it ends well");
-        let file = self
-            .file
-            .as_ref()
-            .and_then(|path| std::fs::File::open(path).ok());
+        let file = self.file.as_ref().and_then(|path| path.canonicalize().ok());
         drop(self);
         // The store closes its file after its last handle has been dropped.
+        let is_open = |file| {
+            let mut open = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+            open.any(|it| it.path().read_link().ok().as_ref() == Some(file))
+        };
         let closed = async {
-            while file.as_ref().is_some_and(|file| file.try_lock().is_err()) {
+            while file.as_ref().is_some_and(is_open) {
                 tokio::task::yield_now().await;
             }
         };

@@ -7,7 +7,7 @@ use std::{
 
 use longspan_api::LimitUsage;
 use longspan_proto::ids::{Room, Tenant};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard};
 use tokio::sync::watch;
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 pub const BULK: usize = MAX_OPERATIONS / 2 - 1;
 
 /// The cached resources of a kind. Changes wait while it is held.
-pub type View<'a, R> = RwLockReadGuard<'a, Table<R>>;
+pub type View<'a, R> = RecursiveRwLockReadGuard<'a, Table<R>>;
 
 /// A service gets one from [`Leader::collection`](crate::Leader::collection). Clones are the same collection.
 ///
@@ -33,7 +33,7 @@ pub struct Collection<R: Resource>(Arc<Inner<R>>);
 struct Inner<R: Resource> {
     /// None: the kind is not cached.
     feed: Option<Arc<Feed>>,
-    table: RwLock<Table<R>>,
+    table: RecursiveRwLock<Table<R>>,
     /// The resources that transactions are about to create.
     reserved: Mutex<BTreeMap<R::Id, Reservation>>,
     changes: watch::Sender<()>,
@@ -48,7 +48,7 @@ impl<R: Resource> Collection<R> {
     pub(crate) fn new(feed: Option<Arc<Feed>>) -> Collection<R> {
         Collection(Arc::new(Inner {
             feed,
-            table: RwLock::default(),
+            table: RecursiveRwLock::default(),
             reserved: Mutex::default(),
             changes: watch::Sender::new(()),
         }))
@@ -65,7 +65,7 @@ impl<R: Resource> Collection<R> {
     /// The resources, without waiting.
     pub fn view(&self) -> Result<View<'_, R>, Error> {
         match self.feed().is_some_and(|feed| feed.is_loaded()) {
-            true => Ok(self.0.table.read_recursive()),
+            true => Ok(self.0.table.read()),
             false => Err(Error::Loading),
         }
     }

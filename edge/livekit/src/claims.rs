@@ -132,7 +132,7 @@ mod tests {
         let token = jsonwebtoken::encode(
             &Header::default(),
             &claims,
-            &EncodingKey::from_secret(&[7; 32]),
+            &EncodingKey::from_secret(&[7; 32]).unwrap(),
         );
         read(&token.unwrap()).unwrap().1
     }

@@ -133,7 +133,7 @@ fn missing_media(index: &Index, stream: &Stream, time: &Range<u64>) -> Vec<Missi
     let mut missing = Vec::new();
     for pair in published
         .values()
-        .flat_map(|it| it.skipped_ms.chunks_exact(2))
+        .flat_map(|it| it.skipped_ms.as_chunks::<2>().0)
     {
         let skipped = pair[0].max(time.start)..pair[1].min(time.end);
         missing.extend((!skipped.is_empty()).then_some((skipped, LOST)));

@@ -174,7 +174,7 @@ impl Recorder {
                 ended_ms = self.keep_report(job, &capture.room) => return Some(ended_ms),
             }
             let recording = recording(job);
-            Some(recording.ended_ms).filter(|_| !recording.continues)
+            (!recording.continues).then_some(recording.ended_ms)
         };
         let ended = (self.streams.stop).run_until_cancelled(timeout(MAX_LENGTH, ended));
         let at_ms = ended.await.and_then(Result::ok).flatten();

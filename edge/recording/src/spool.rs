@@ -184,7 +184,7 @@ impl Spools {
 
     fn release(&self, bytes: u64) {
         let less = |used: u64| Some(used.saturating_sub(bytes));
-        let _ = self.used.fetch_update(Relaxed, Relaxed, less);
+        let _ = self.used.try_update(Relaxed, Relaxed, less);
     }
 }
 

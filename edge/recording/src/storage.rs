@@ -250,7 +250,7 @@ impl Storage {
                 let prefix = Some(order(key.as_ref())).filter(|prefix| prefix != "/");
                 let start = format!("{}{after}/~", prefix.as_deref().unwrap_or_default());
                 let mut options = PaginatedListOptions {
-                    offset: Some(start).filter(|_| !after.is_empty()),
+                    offset: (!after.is_empty()).then_some(start),
                     delimiter: Some("/".into()),
                     ..PaginatedListOptions::default()
                 };

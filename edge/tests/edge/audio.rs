@@ -278,10 +278,17 @@ async fn players_hear_browsers_that_send_opus() {
 fn pitches(file: &Path) -> Vec<usize> {
     let heard: Vec<f32> = std::fs::read(file)
         .unwrap()
-        .chunks_exact(4)
-        .map(|sample| f32::from_le_bytes(sample.try_into().unwrap()))
+        .as_chunks()
+        .0
+        .iter()
+        .map(|sample| f32::from_le_bytes(*sample))
         .collect();
-    heard.chunks_exact(12_000).map(pitch).collect()
+    heard
+        .as_chunks::<12_000>()
+        .0
+        .iter()
+        .map(|it| pitch(it))
+        .collect()
 }
 
 /// Writes four seconds of a stream's audio to a file.

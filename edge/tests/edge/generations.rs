@@ -281,7 +281,7 @@ async fn a_stream_that_the_controllers_forget_is_available_while_its_frames_arri
     let generation = publisher.catalog_track.id().generation;
     let publishing = AbortOnDropHandle::new(tokio::spawn(async move {
         let mut ticks = interval(Duration::from_millis(10));
-        for second in 1.. {
+        for second in 1..u64::MAX {
             ticks.tick().await;
             publisher.video_frame(second * 1_000, true);
         }
@@ -330,7 +330,7 @@ async fn a_viewer_starts_with_the_audio_if_no_video_arrives() {
     publisher.catalog(0, vec![video(), audio()]);
     let _publishing = AbortOnDropHandle::new(tokio::spawn(async move {
         let mut ticks = interval(Duration::from_millis(100));
-        for group in 0.. {
+        for group in 0..u64::MAX {
             ticks.tick().await;
             publisher.audio_frame_in(group, group * 100);
         }

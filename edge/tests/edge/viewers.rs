@@ -255,7 +255,7 @@ async fn flood(edge: Handle, (room, stream): (RoomName, Stream)) {
     sample.config = Some(config);
     sample.data = vec![0; 200_000].into();
     let mut ticks = tokio::time::interval(Duration::from_millis(20));
-    for group in 0.. {
+    for group in 0..u64::MAX {
         ticks.tick().await;
         sample.timestamp = group * 20_000;
         video.group(group, sample.timestamp, 0);

@@ -83,7 +83,7 @@ impl Resampler {
         debug_assert!(ratio.is_ok(), "{ratio:?}");
         self.pending.extend_from_slice(&pcm.samples);
         let whole = self.pending.len() / (CHUNK * CHANNELS) * CHUNK * CHANNELS;
-        for chunk in self.pending[..whole].chunks_exact(CHUNK * CHANNELS) {
+        for chunk in self.pending[..whole].as_chunks::<{ CHUNK * CHANNELS }>().0 {
             let capacity = self.chunk.len() / CHANNELS;
             let input = InterleavedSlice::new(chunk, CHANNELS, CHUNK);
             let room = InterleavedSlice::new_mut(&mut self.chunk, CHANNELS, capacity);

@@ -91,7 +91,7 @@ impl Shape {
         // After a delay the missing frames are sent at once: the rate is part of the measurement.
         let mut tick = tokio::time::interval(Duration::from_secs(1) / self.fps);
         let (fps, group) = (u64::from(self.fps), u64::from(self.group));
-        for number in 0.. {
+        for number in 0..u64::MAX {
             tick.tick().await;
             let (index, timestamp) = (number % group, number * 1_000_000 / fps);
             let sent = sending(self.at(index).0);

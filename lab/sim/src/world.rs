@@ -497,8 +497,8 @@ impl World {
         let (a, b) = self.ends(link);
         self.log(format_args!("cut {a} {b} {only:?}"));
         self.links[link].cut_since = self.now;
-        for side in 0..2 {
-            self.links[link].cut[side] |= only.is_none_or(|only| only == side);
+        for (side, cut) in self.links[link].cut.iter_mut().enumerate() {
+            *cut |= only.is_none_or(|only| only == side);
         }
         self.apply(link);
     }

@@ -3,14 +3,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rcgen::{CertificateParams, CustomExtension, KeyPair, date_time_ymd};
+use rcgen::{CertificateParams, CustomExtension, date_time_ymd};
 use rustls::{
     crypto::aws_lc_rs::sign::any_supported_type, pki_types::PrivateKeyDer, server::ClientHello,
     sign::CertifiedKey,
 };
 use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 
-use crate::{Certificate, Error};
+use crate::{Certificate, Error, authority::new_key};
 
 /// The ALPN protocol of a CA's validation, which the listener on port 443 must offer (RFC 8737 §6.2).
 pub const ACME_PROTOCOL: &str = "acme-tls/1";
@@ -28,7 +28,7 @@ impl Drop for Challenge<'_> {
 impl Certificate {
     /// A self-signed certificate that has expired, so that clients and metrics do not take it for a real one.
     pub fn placeholder(domain: &str) -> Result<Arc<Certificate>, Error> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let mut params = CertificateParams::new([domain.to_owned()])?;
         params.not_after = date_time_ymd(2000, 1, 1);
         let pem = params.self_signed(&key)?.pem();
@@ -37,7 +37,7 @@ impl Certificate {
 
     /// Answers the CA's validation of `domain`, given the SHA-256 of the key authorization. Other clients see no change.
     pub fn challenge(&self, domain: &str, digest: &[u8]) -> Result<Challenge<'_>, Error> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let mut params = CertificateParams::new([domain.to_owned()])?;
         params.custom_extensions = vec![CustomExtension::new_acme_identifier(digest)];
         let chain = vec![params.self_signed(&key)?.der().clone()];

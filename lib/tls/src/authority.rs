@@ -39,7 +39,7 @@ impl Authority {
         let mut params = valid(Vec::new(), "Longspan CA", now, CA_LIFETIME)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let key_pem = key.serialize_pem();
         let issuer = CertifiedIssuer::self_signed(params, key)?;
         Ok(Pair {
@@ -131,7 +131,7 @@ impl Authority {
         now: SystemTime,
         lifetime: Duration,
     ) -> Result<Pair, Error> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = leaf(names, role, now, lifetime)?.signed_by(&key, self.issuer()?)?;
         Ok(Pair {
             certificate: certificate.pem(),
@@ -249,9 +249,20 @@ fn valid(
     Ok(params)
 }
 
+/// A key for a certificate. Handshakes with P-256 are several times as fast as with rcgen's default, P-384.
+pub fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_authority_has_a_p256_key() {
+        let key = KeyPair::from_pem(&Authority::create(SystemTime::now()).unwrap().key).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
 
     #[test]
     fn a_request_is_signed_for_the_names_that_the_controller_chose() {

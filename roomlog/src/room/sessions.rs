@@ -333,7 +333,7 @@ pub(super) fn digest(message: &Envelope) -> u64 {
         Class::Ephemeral => 3,
     }];
     let key = message.key.as_deref().unwrap_or_default();
-    let expected = message.expected.map_or(u64::MAX, |e| e).to_be_bytes();
+    let expected = message.expected.unwrap_or(u64::MAX).to_be_bytes();
     let parts: [&[u8]; 5] = [
         &class,
         message.topic.as_bytes(),

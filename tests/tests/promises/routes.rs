@@ -37,7 +37,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
         let base = base.as_str().expect("a URL").trim_end_matches('/');
         let url = format!("{base}{}", real.fill(path));
         // Edges would take the operator's token for a user's.
-        let token = Some(token).filter(|_| listener == "controller");
+        let token = (listener == "controller").then_some(token);
         let (status, slug) = ask(method.parse().expect("a method"), &url, token).await;
         // Requests that would change something are invalid, so nothing changes.
         let expected = match (listener, method) {

@@ -25,7 +25,7 @@ async fn a_link_is_bounded_by_the_capacity_in_the_table() {
     tokio::spawn(async move { while viewer.next().await.is_some() {} });
     tokio::spawn(async move {
         let mut beat = interval(Duration::from_millis(20));
-        for group in 1.. {
+        for group in 1..u64::MAX {
             publisher.group(group, group * 1_000_000, 0);
             for index in 0..50 {
                 beat.tick().await;

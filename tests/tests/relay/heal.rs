@@ -112,7 +112,7 @@ impl Lesson {
     fn begin(publisher: Publisher) -> Lesson {
         Lesson(tokio::spawn(async move {
             let mut ticks = tokio::time::interval(Duration::from_millis(10));
-            for n in 0.. {
+            for n in 0..u64::MAX {
                 ticks.tick().await;
                 let (group, index) = (n / FRAMES, n % FRAMES);
                 if index == 0 {

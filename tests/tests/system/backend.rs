@@ -162,7 +162,7 @@ async fn an_app_token_controls_its_rooms_and_nothing_else() {
     );
 
     let public = school.backbone.data().join("public.pem");
-    let pair = rcgen::KeyPair::generate().expect("a key");
+    let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     fs::write(&public, pair.public_key_pem()).expect("written");
     school.app(&format!(
         "key create --public-key {} --kid idp",

@@ -403,7 +403,7 @@ impl World {
             .iter()
             .filter(|(_, relay)| relay.up)
             .map(|(id, relay)| Site {
-                usable_disk: Some(relay.disk).filter(|_| !relay.draining),
+                usable_disk: (!relay.draining).then_some(relay.disk),
                 ..site(id)
             });
         let backbone = Backbone::new(sites, |_, _| None);

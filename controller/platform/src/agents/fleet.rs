@@ -214,7 +214,7 @@ impl Fleet {
                 .get(&known.worker_id)
                 .is_some_and(|(it, heard)| now < *heard + STALE && !it.declined.contains(id)),
             JobStatus::JsRunning => false,
-            JobStatus::JsSuccess | JobStatus::JsFailed => true,
+            JobStatus::JsSuccess | JobStatus::JsFailed | JobStatus::JsCancelled => true,
         };
         is_kept.then_some(known)
     }

@@ -97,7 +97,7 @@ impl Deck {
             other.worker = choose(edges.values(), need, &[]).map(|edge| Worker::new(edge, now_ms));
         }
         let is_abandoned = (1..now_ms.saturating_sub(GONE_MS)).contains(&other.unwanted_ms);
-        self.moving = Some(other).filter(|_| !is_abandoned);
+        self.moving = (!is_abandoned).then_some(other);
     }
 
     /// Its job, with the buckets of the deck and of its second place.

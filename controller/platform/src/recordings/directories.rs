@@ -58,7 +58,7 @@ impl Recordings {
                 .filter_map(|(id, edge)| Some((id, edge.report.as_ref()?)));
             let usable = reports.filter(|(_, report)| !report.directory.is_empty());
             let changed = usable.filter_map(|(edge, report)| {
-                let id = Some(&report.directory).filter(|_| report.has_recordings);
+                let id = report.has_recordings.then_some(&report.directory);
                 let is_new = known.get(edge).map(|known| &known.id) != id;
                 is_new.then(|| (edge.clone(), id.map(|id| Directory { id: id.clone() })))
             });

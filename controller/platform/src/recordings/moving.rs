@@ -106,7 +106,7 @@ impl Recording {
         let is_abandoned = is_due
             && other.worker.is_none()
             && (1..now_ms.saturating_sub(GONE_MS)).contains(&other.unwanted_ms);
-        self.progress.moving = Some(other).filter(|_| !is_abandoned);
+        self.progress.moving = (!is_abandoned).then_some(other);
     }
 }
 

@@ -97,7 +97,7 @@ impl Services {
             state: Some(AgentDispatchState {
                 jobs: self.agents.jobs_of(&room.tenant, &dispatch.id),
                 created_at: dispatch.created_ms as i64 * 1_000_000,
-                deleted_at: 0,
+                ..AgentDispatchState::default()
             }),
             id: dispatch.id,
             agent_name: dispatch.agent_name,

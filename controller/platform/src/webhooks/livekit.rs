@@ -61,7 +61,8 @@ impl Webhooks {
             let hash = STANDARD.encode(digest(&SHA256, body.as_bytes()));
             let claims = json!({"iss": key, "nbf": now, "exp": now + VALIDITY_S, "sha256": hash});
             let secret = EncodingKey::from_secret(secret.as_bytes());
-            let token = jsonwebtoken::encode(&Header::default(), &claims, &secret);
+            let token =
+                secret.and_then(|it| jsonwebtoken::encode(&Header::default(), &claims, &it));
             Request::post(url)
                 .header(header::CONTENT_TYPE, "application/webhook+json")
                 .header(header::AUTHORIZATION, token.map_err(|why| why.to_string())?)

@@ -320,7 +320,7 @@ mod tests {
     #[test]
     fn version_1_is_read_with_what_only_livekit_gets() {
         let undelivered = stored();
-        assert_eq!(Vec::from_iter(undelivered.runs()), [11..=14]);
+        assert!(undelivered.runs().eq(std::iter::once(11..=14)));
         let event = undelivered.job_events().next().unwrap();
         assert_eq!(
             (&*event.id, &*event.data.livekit),

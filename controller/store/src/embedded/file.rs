@@ -17,7 +17,7 @@ pub type Backend = Arc<dyn Fn(File) -> Result<Database, DatabaseError> + Send + 
 
 /// The operating system's files.
 pub fn on_disk(file: File) -> Result<Database, DatabaseError> {
-    Builder::new().create_with_backend(FileBackend::new(file)?)
+    Builder::new().create_with_backend(FileBackend::new(file))
 }
 
 /// Why the file cannot be used.

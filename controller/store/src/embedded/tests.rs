@@ -49,7 +49,7 @@ impl Faults {
         let error = self.error.load(Ordering::SeqCst);
         let spare = |n: u32| n.checked_sub(1);
         let (order, load) = (Ordering::SeqCst, Ordering::SeqCst);
-        if error == 0 || self.spared.fetch_update(order, load, spare).is_ok() {
+        if error == 0 || self.spared.try_update(order, load, spare).is_ok() {
             return Ok(());
         }
         Err(io::Error::from_raw_os_error(error))
@@ -62,26 +62,26 @@ struct Faulty(FileBackend, Arc<Faults>);
 type Range = Bound<u64>;
 
 impl StorageBackend for Faulty {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.0.len()
     }
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.0.read(offset, out)
     }
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.0.set_len(len)
     }
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let hangs = self.1.hangs.lock().unwrap();
         drop(self.1.goes_on.wait_while(hangs, |hangs| *hangs).unwrap());
         self.1.check()?;
         self.0.sync_data()
     }
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.1.check()?;
         self.0.write(offset, data)
     }
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.0.close()
     }
     fn try_lock_range(&self, start: Range, end: Range) -> Result<bool, BackendError> {
@@ -107,7 +107,7 @@ impl StorageBackend for Faulty {
 async fn on(path: &Path, faults: &Arc<Faults>, timeout: Duration) -> Result<Embedded, String> {
     let faults = faults.clone();
     let backend: Backend = Arc::new(move |file| {
-        let disk = Faulty(FileBackend::new(file)?, faults.clone());
+        let disk = Faulty(FileBackend::new(file), faults.clone());
         Builder::new().create_with_backend(disk)
     });
     Embedded::open_on(path, timeout, backend).await

@@ -66,18 +66,18 @@ pub(super) fn configured(config: &Config) -> Result<Vec<Key>, ConfigError> {
     if let Some(len @ ..MIN_SECRET) = config.encryption_key.as_ref().map(Vec::len) {
         return Err(ConfigError::ShortEncryptionKey(len));
     }
-    let key = |(id, secret): (&String, &String)| match secret.len() {
-        len if len < MIN_SECRET => Err(ConfigError::ShortSecret {
-            id: id.clone(),
-            len,
-        }),
-        _ => Ok(Key {
+    let key = |(id, secret): (&String, &String)| match DecodingKey::from_secret(secret.as_bytes()) {
+        Ok(key) if secret.len() >= MIN_SECRET => Ok(Key {
             id: id.clone(),
             tenant: config.tenant.clone(),
             server_api: None,
             fingerprint: fingerprint(id, secret),
             algorithm: Algorithm::HS256,
-            key: DecodingKey::from_secret(secret.as_bytes()),
+            key,
+        }),
+        _ => Err(ConfigError::ShortSecret {
+            id: id.clone(),
+            len: secret.len(),
         }),
     };
     config.jwt_keys.iter().map(key).collect()
@@ -90,7 +90,7 @@ impl Key {
         let (algorithm, key) = match sent.material.as_ref()? {
             Material::Secret(secret) => (
                 Algorithm::HS256,
-                DecodingKey::from_secret(secret.as_bytes()),
+                DecodingKey::from_secret(secret.as_bytes()).ok()?,
             ),
             Material::Jwk(json) => {
                 let jwk: Jwk = serde_json::from_str(json).ok()?;
@@ -112,7 +112,7 @@ impl Key {
             tenant,
             server_api: match &sent.material {
                 Some(Material::Secret(secret)) if sent.server_api => {
-                    Some(EncodingKey::from_secret(secret.as_bytes()))
+                    EncodingKey::from_secret(secret.as_bytes()).ok()
                 }
                 _ => None,
             },

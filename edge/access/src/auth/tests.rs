@@ -26,7 +26,7 @@ fn room() -> Room {
 }
 
 fn sign(claims: &Value, secret: &str) -> String {
-    let key = EncodingKey::from_secret(secret.as_bytes());
+    let key = EncodingKey::from_secret(secret.as_bytes()).unwrap();
     jsonwebtoken::encode(&Header::default(), claims, &key).unwrap()
 }
 

@@ -154,7 +154,9 @@ impl Pen<'_> {
         let points = Vec::from_iter(
             stroke
                 .points
-                .chunks_exact(2)
+                .as_chunks::<2>()
+                .0
+                .iter()
                 .map(|point| viewport.pixel(point)),
         );
         let Some(text) = &stroke.text else {

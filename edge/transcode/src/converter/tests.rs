@@ -49,10 +49,15 @@ fn aac_with(config: AacEncoderConfig, audio: &[f32], rate: u32, channels: u16) -
 fn opus(audio: &[f32]) -> Vec<Sample> {
     let mut encoder = OpusEncoder::new(48_000, Channels::Stereo, Application::Voip).unwrap();
     let delay = frames_to_micros(encoder.get_lookahead().unwrap() as u64, RATE);
-    let packets = audio.chunks_exact(960 * 2).enumerate().map(|(n, frame)| {
-        let packet = encoder.encode_vec_float(frame, 1_500).unwrap();
-        sample(START + n as u64 * 20_000 - delay, packet)
-    });
+    let packets = audio
+        .as_chunks::<{ 960 * 2 }>()
+        .0
+        .iter()
+        .enumerate()
+        .map(|(n, frame)| {
+            let packet = encoder.encode_vec_float(frame, 1_500).unwrap();
+            sample(START + n as u64 * 20_000 - delay, packet)
+        });
     packets.collect()
 }
 
@@ -265,7 +270,7 @@ fn packets_of_aac_fit_together() {
     let tone = tone(700.0, 0.0, 3.0, RATE, 2).into_iter().enumerate();
     let audio: Vec<f32> = tone.map(|(n, sample)| sample * loud(n)).collect();
     let mut encoder = Encoder::new(AudioCodec::Aac);
-    let frames = audio.chunks_exact(2_048);
+    let frames = audio.as_chunks::<2_048>().0.iter();
     let packets: Vec<Bytes> = frames.flat_map(|frame| encoder.encode(frame)).collect();
     // `window_sequence` of a channel pair (ISO/IEC 14496-3 §4.4.2.1, Tables 4.4 and 4.6).
     let windows: Vec<u8> = packets.iter().map(|packet| packet[1] >> 5 & 3).collect();

@@ -62,7 +62,7 @@ pub fn run(link: &Link, config: Config, plan: &[Planned]) -> Run {
         measured: Measured {
             rtt: link.rtt,
             limit_bps: LINK_CAPACITY,
-            second_path: Some(second_path).filter(|_| config.forced == Some(Mode::Duplicate)),
+            second_path: (config.forced == Some(Mode::Duplicate)).then_some(second_path),
             ..Measured::default()
         },
         run: Run::default(),

@@ -4,7 +4,7 @@
 use csv::ReaderBuilder;
 use longspan_proto::text::ascii_for;
 
-const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
+const SEPARATORS: [u8; 3] = *b",;\t";
 
 /// A header and the rows below it, all of the same length.
 pub(super) struct Table {

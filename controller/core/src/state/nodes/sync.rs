@@ -169,7 +169,7 @@ impl NodesMut<'_> {
             match self.expected_value(node, key) {
                 Some(value) => {
                     // What is known of a node outlives its lease.
-                    let lease = Some(node.lease).filter(|_| !matches!(key, Key::Known(_)));
+                    let lease = (!matches!(key, Key::Known(_))).then_some(node.lease);
                     let is_same = stored.is_some_and(|s| *s.value == *value && s.lease == lease);
                     if !is_same {
                         let key = key.to_string();
