@@ -57,8 +57,12 @@ need_rust() {
   command -v cargo >/dev/null || fail "cargo is not installed; Longspan needs Rust $(rust_version) or newer (https://rustup.rs)"
 }
 
-# Some Node.js packages include npm, and conflict with Debian's.
-need_node() { command -v npm >/dev/null || need_packages nodejs npm; }
+# need_node: puts Node.js 26 and npm on PATH, unless it has them or newer ones. Debian 12 has Node.js 18.
+need_node() {
+  [[ $(node --version 2>/dev/null) =~ ^v([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 26 ] && command -v npm >/dev/null && return
+  need_conda node nodejs=26
+  PATH=$target/tools/node/bin:$PATH
+}
 
 rust_version() { sed -n 's/^rust-version = "\(.*\)"/\1/p' "$top/Cargo.toml" | head -1; }
 

@@ -5,32 +5,28 @@ import { TARGET } from "./browsers.mjs";
 
 const here = new URL(".", import.meta.url);
 
-/** The URL of a public tracker or STUN server, as in the defaults of p2p-media-loader and simple-peer. */
+/** The URL of a public tracker or STUN server, as in the defaults of p2p-media-loader. */
 const PUBLIC_SERVER = /["'`](wss:\/\/|(stun|turn)s?:)\w/;
 
 /** Removes those defaults, so that no mistake in the configuration can contact them. Each has its own line. */
 const withoutPublicServers = {
   name: "without-public-servers",
-  setup: ({ onLoad }) => onLoad({ filter: /p2p-media-loader-core\/lib\/core\.js$|simple-peer\/lite\.js$/ }, async ({ path }) => {
+  setup: ({ onLoad }) => onLoad({ filter: /p2p-media-loader-core\/lib\/core-config\.js$/ }, async ({ path }) => {
     const lines = (await readFile(path, "utf8")).split("\n");
     return { contents: lines.filter((line) => !PUBLIC_SERVER.test(line)).join("\n") };
   }),
 };
 
-/** simple-peer names each peer with `Uint8Array.toHex`, which Chromium lacks before version 140. */
-const withoutToHex = {
-  name: "without-to-hex",
-  setup: ({ onLoad }) => onLoad({ filter: /uint8-util\/dist\/src\/browser\.js$/ }, async ({ path }) => ({
-    contents: (await readFile(path, "utf8")).replace("data.toHex()", 'Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join("")'),
-  })),
+const withOwnTrackerClient = {
+  name: "with-own-tracker-client",
+  setup: ({ onResolve }) => onResolve({ filter: /\/webtorrent-manager\/index\.js$/ }, () => ({ path: `${here.pathname}src/p2p/tracker-client.ts` })),
 };
 
 export async function p2pScript() {
   const { outputFiles: [{ text }], metafile } = await build({
     absWorkingDir: here.pathname, entryPoints: ["src/p2p/main.ts"], outfile: "p2p.js", write: false, metafile: true,
     bundle: true, minify: true, format: "iife", target: TARGET, legalComments: "none",
-    alias: { "bittorrent-tracker": "./src/p2p/tracker-client.ts" },
-    plugins: [withoutPublicServers, withoutToHex],
+    plugins: [withoutPublicServers, withOwnTrackerClient],
   });
   if (PUBLIC_SERVER.test(text)) throw new Error("p2p.js names a public tracker or STUN server");
   const files = Object.entries(metafile.outputs["p2p.js"].inputs).filter(([, it]) => it.bytesInOutput > 0);

@@ -12,7 +12,6 @@ import { Backbone, BINARY } from "../../web/client/test/backbone.mjs";
 import { Page } from "../../web/client/test/chromium.mjs";
 import { click, DEVICES, is, run } from "../../web/client/test/classroom-page.mjs";
 import { choose, fromBase64, printSlides, resize } from "../../web/client/test/lesson-kit.mjs";
-import { WebSocket } from "../../web/client/test/socket.mjs";
 import { tokenOf } from "../../web/client/test/tokens.mjs";
 
 const [STROKES, PAGES] = [Number(process.env.STROKES ?? 10_000), Number(process.env.PAGES ?? 60)];
@@ -46,7 +45,7 @@ test("a long lesson", async (t) => {
   undo.push(() => teacher.close());
   const student = await teacher.window(await link("anna"), SCRIPT, true);
   await resize(student, 390, 664);
-  const others = await Promise.all(Array.from({ length: 28 }, async (_, n) => connect({ urls: [http], room: "math", token: await tokenOf(backbone, "anna", `s${n}`), WebSocket })));
+  const others = await Promise.all(Array.from({ length: 28 }, async (_, n) => connect({ urls: [http], room: "math", token: await tokenOf(backbone, "anna", `s${n}`) })));
   undo.push(() => others.forEach((client) => client.close()));
   await is(teacher, "she has joined", "$('#compose').dataset.member");
   for (const button of ["#tab-board", "#slides"]) await click(teacher, button);

@@ -1,10 +1,11 @@
 // Finds what the oldest supported browsers lack, according to MDN's compatibility data.
 import { createRequire } from "node:module";
 import { relative } from "node:path";
+import * as ts from "typescript/ast";
+import { API } from "typescript/sync";
 import { OLDEST } from "../browsers.mjs";
 
 const require = createRequire(import.meta.url);
-const ts = require("typescript");
 const { api, css, javascript: { builtins } } = require("@mdn/browser-compat-data");
 const interfaces = { ...api, ...builtins };
 
@@ -29,13 +30,13 @@ function* nodesOf(file) {
 
 /** "FILE: API" for the TypeScript files and all that they import. */
 export function newInSources(root, entries) {
-  const { options } = ts.convertCompilerOptionsFromJson(require("../tsconfig.json").compilerOptions, root);
-  const program = ts.createProgram(entries.map((it) => root + it), options);
-  const checker = program.getTypeChecker();
-  const isBuiltIn = (symbol) => symbol?.declarations?.some((it) => program.isSourceFileDefaultLibrary(it.getSourceFile()));
+  using compiler = new API();
+  const program = compiler.createProgram(entries.map((it) => root + it), compiler.parseConfigFile(`${root}tsconfig.json`).options);
+  const { checker } = program.getProject();
+  const isBuiltIn = (symbol) => symbol?.declarations.some((it) => program.getSourceFileMetadataByPath(it.path).isDefaultLibrary);
   // MDN lists the members of a mixin under the interfaces that include it.
-  const lineage = (type) => (type.types ?? [type]).map((it) => checker.getApparentType(it))
-    .flatMap((it) => [it.symbol?.name ?? "", ...((it.target ?? it).getBaseTypes() ?? []).flatMap(lineage)]);
+  const lineage = (type) => (type.getTypes() ?? [type]).map((it) => checker.getApparentType(it))
+    .flatMap((it) => [it.getSymbol()?.name ?? "", ...((it.isTypeReference() ? it.getTarget() : it).getBaseTypes() ?? []).flatMap(lineage)]);
 
   function member(object, name) {
     if (!newNames.has(name)) return null;
@@ -51,7 +52,7 @@ export function newInSources(root, entries) {
     if (ts.isBindingElement(node) && ts.isObjectBindingPattern(node.parent)) return member(node.parent, (node.propertyName ?? node.name).getText());
     if (ts.isIdentifier(node)) return node.parent.name !== node && isTooNew(globalOf(node.text)) && isBuiltIn(checker.getSymbolAtLocation(node)) && node.text;
     // esbuild lowers no inline style.
-    if (ts.isStringLiteralLike(node) && /^[a-z-]+:.*;/.test(node.text)) return newInStyle(`{${node.text}}`).join();
+    if (ts.isStringLiteralLikeNode(node) && /^[a-z-]+:.*;/.test(node.text)) return newInStyle(`{${node.text}}`).join();
     if (!ts.isCallExpression(node)) return null;
     const [method, [first, , third]] = [node.expression.name?.text ?? node.expression.text, node.arguments];
     if (method === "abort" && first) return isTooNew(api.AbortController.abort.reason_parameter) && "abort(reason)";
@@ -59,7 +60,7 @@ export function newInSources(root, entries) {
       && isTooNew(api.EventTarget.addEventListener.options_parameter.options_signal_parameter) && "addEventListener({ signal })";
   }
 
-  return distinct(program.getSourceFiles().filter((file) => !file.isDeclarationFile)
+  return distinct(program.getSourceFileNames().map((name) => program.getSourceFile(name)).filter((file) => !file.isDeclarationFile)
     .flatMap((file) => [...nodesOf(file)].map(newIn).filter(Boolean).map((name) => `${relative(root, file.fileName)}: ${name}`)));
 }
 
@@ -67,7 +68,8 @@ export function newInSources(root, entries) {
 export function newInBundle(code) {
   const isNewMethod = (name) => newNames.has(name) && !oldNames.has(name)
     && [...Object.values(builtins), api.AbortSignal, api.Crypto].some((it) => Object.hasOwn(it, name));
-  return distinct([...nodesOf(ts.createSourceFile("bundle.js", code, ts.ScriptTarget.Latest, true))].map((node) => {
+  using compiler = new API();
+  return distinct([...nodesOf(compiler.createSourceFile("/bundle.js", code).sourceFile)].map((node) => {
     if (ts.isIdentifier(node)) return node.parent.expression === node && isTooNew(globalOf(node.text)) && node.text;
     if (!ts.isPropertyAccessExpression(node)) return null;
     const [owner, name] = [node.expression.text, node.name.text];

@@ -35,7 +35,8 @@ test("the sources use newer APIs only where they work without them", () => {
 });
 
 test("the bundled libraries use newer APIs only where they work without them", () => {
-  assert.deepEqual(newInBundle(read(P2P)), ["AbortSignal.timeout", "Error.captureStackTrace"]);
+  // `dispose` is a method of p2p-media-loader's own class.
+  assert.deepEqual(newInBundle(read(P2P)), [".dispose()", "AbortSignal.timeout"]);
   assert.deepEqual(newInBundle(read(HLS)), [".randomUUID()", "SharedArrayBuffer", "self.ManagedMediaSource"]);
 });
 

@@ -20,6 +20,11 @@ test("a playlist for peers has whole segments, whose names do not depend on the 
   assert.equal(plainPlaylist(playlist("a.b.c")), '#EXTM3U\n#EXT-X-MAP:URI="init-1.mp4"\n#EXTINF:2.000000,\n1.7-4.m4s\n');
 });
 
+test("a playlist for peers offers no delta updates", () => {
+  const control = "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,CAN-SKIP-UNTIL=12.0,HOLD-BACK=6\n";
+  assert.equal(plainPlaylist(control), "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,HOLD-BACK=6\n");
+});
+
 test("a metered connection, a room without P2P and a script that fails all mean HTTP", async () => {
   const on = (connection) => Object.defineProperty(globalThis, "navigator", { value: { connection }, configurable: true });
   Object.assign(globalThis, { isSecureContext: true, RTCPeerConnection: class {} });

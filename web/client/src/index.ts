@@ -24,7 +24,7 @@ export { SharedSession, type SharedSessionOptions } from "./media/shared-session
 export { watch, Viewer, type Problem, type Quality, type Transport, type VideoPause, type WatchEvent, type WatchOptions } from "./media/watch.js";
 export { MAX_DEPTH, MAX_MESSAGE, type Class, type Entry, type Ev, type HistoryEntry, type Message } from "./wire.js";
 
-/** The subset of the WebSocket API that the client uses. Browsers, Node 22 and later, and the `ws` package implement it. */
+/** The subset of the WebSocket API that the client uses. Browsers, Node.js and the `ws` package implement it. */
 export interface Socket {
   onopen: ((event: any) => void) | null;
   onmessage: ((event: any) => void) | null;
@@ -49,7 +49,7 @@ export interface Options {
   onEvent?: (event: RoomEvent) => void;
   /** Receives what has arrived of a large state on joining, until the `state` event. The board's current page comes before the others. */
   onPartialState?: (state: ReadonlyMap<string, Entry>) => void;
-  /** A WebSocket implementation, such as the `ws` package, for runtimes without a global one (Node 20). */
+  /** A WebSocket implementation, such as the `ws` package, to use instead of the global one. */
   WebSocket?: SocketClass;
 }
 

@@ -3,7 +3,6 @@
 
 import { connect } from "../dist/index.js";
 import { Backbone, within } from "./backbone.mjs";
-import { WebSocket } from "./socket.mjs";
 
 const RUNS = Number(process.argv[2] ?? 20);
 const LOSSES = { killed: ["kill", "restart"], frozen: ["stop", "continue"] };
@@ -15,7 +14,7 @@ try {
   for (const [how, [lose, heal]] of Object.entries(LOSSES)) {
     const times = [];
     for (let run = 0; run < RUNS; run++) {
-      const client = connect({ urls: [hk.http, sg.http], room: "bench", WebSocket });
+      const client = connect({ urls: [hk.http, sg.http], room: "bench" });
       await within("it is in the room at the first edge", () => client.phase === "open" && client.url === hk.http);
       // The session is known to the room, and the loss comes at any point between two pings.
       await client.publish({ topic: "chat", class: "log", body: 0 });

@@ -1,7 +1,6 @@
 // node websocket-pipe.mjs URL: sends each line of its input over a WebSocket, and prints each message as a line.
 
 import { createInterface } from "node:readline";
-import { WebSocket } from "./socket.mjs";
 
 const socket = new WebSocket(process.argv[2]);
 socket.onopen = () => createInterface({ input: process.stdin }).on("line", (line) => socket.send(line)).on("close", () => socket.close());

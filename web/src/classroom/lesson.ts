@@ -320,7 +320,7 @@ export class Lesson implements LessonContext {
       const { state, me, isTeacher, group, present } = this;
       document.body.classList.toggle("replaying", this.replay !== null);
       document.body.classList.toggle("student", !isTeacher);
-      byId("class").classList.toggle("tall", byId("panel-chat").hidden);
+      byId("class").classList.toggle("tall", byId("panel-chat").hidden === true);
       for (const panel of this.panels) panel.draw();
       const refusal = this.replay ? this.failure : this.refusalText();
       byId("refusal").textContent = refusal;

@@ -10,8 +10,8 @@ import { Segments } from "./segments";
 /** How far behind the newest segment a viewer plays, in target durations. Playlists list eight. */
 const HOLD_BACK = 6;
 /**
- * A segment that no peer has delivered this many target durations before it plays is loaded over HTTP. Each viewer adds
- * a random part of one more, so that the first one to load it can still pass it on.
+ * A segment that no peer has delivered this many target durations before it plays is loaded over HTTP. The library lets
+ * one viewer load it at once, and others shortly before this time.
  */
 const HTTP_DEADLINE = 2;
 /** The speed at which a viewer falls back to `HOLD_BACK`, if it joined a stream that was not that long yet. */
@@ -27,29 +27,23 @@ const createPlayer: CreateP2pPlayer = (Library, config, source) => {
     core: {
       // The library passes it on to `tracker-client.ts`, which needs a new URL for each connection.
       announceTrackers: [source.tracker as unknown as string],
-      // Peers are in one network, so host candidates are enough.
-      rtcConfig: { iceServers: [] },
       // The edge keeps streams apart.
       swarmId: "longspan",
-      httpNotReceivingBytesTimeoutMs: HTTP_TIMEOUT_MS,
-      httpRequestSetup: (url, _, signal) => segments.download(url, signal),
+      httpFirstByteTimeoutMs: HTTP_TIMEOUT_MS,
+      httpRequestSetup: (url, _, signal = new AbortController().signal) => segments.download(url, signal),
       validateP2PSegment: (url, _, data) => segments.verify(url, data),
-      // When a peer has sent all bytes but no end, the library counts them as an HTTP download.
-      validateHTTPSegment: (url, _, data) => segments.verify(url, data),
     },
   });
   const hls = new Library({
     ...config,
     ...engine.getConfigForHlsJs() as Partial<HlsConfig>,
     loader: withPlainPlaylists(config.loader),
-    lowLatencyMode: false,
     liveSyncDurationCount: HOLD_BACK,
     maxBufferLength: MAX_BUFFER,
   });
   engine.bindHls(hls);
-  const deadline = HTTP_DEADLINE + Math.random();
   hls.on(Library.Events.LEVEL_UPDATED, (_, { details: { targetduration } }) => {
-    engine.applyDynamicConfig({ core: { highDemandTimeWindow: deadline * targetduration } });
+    engine.applyDynamicConfig({ core: { urgentBufferThreshold: HTTP_DEADLINE * targetduration } });
     keepBehind(hls, targetduration);
   });
   return hls;

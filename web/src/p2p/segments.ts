@@ -5,21 +5,14 @@ import type { P2pSource } from "../../client/src/media/p2p";
 
 /** The library gives up on a peer after this long, too. */
 const HASH_TIMEOUT_MS = 2_000;
-/** More than a playlist lists. The oldest is dropped first. */
-const MAX_HASHES = 32;
 
 export class Segments {
-  /** Of the segments that came over HTTP, by name. */
-  private readonly hashes = new Map<string, string>();
-
   constructor(private readonly source: P2pSource) {}
 
   /** The library fetches the returned request itself, and knows no failover. So that only reads what is here already. */
   async download(url: string, signal: AbortSignal): Promise<Request> {
     const { status, body } = await this.source.get(nameOf(url), signal);
     if (status !== 200) throw new Error(`HTTP ${status}`);
-    this.hashes.set(nameOf(url), await sha256(body));
-    for (const name of [...this.hashes.keys()].slice(0, -MAX_HASHES)) this.hashes.delete(name);
     const local = URL.createObjectURL(new Blob([body]));
     setTimeout(() => URL.revokeObjectURL(local));
     return new Request(local, { signal });
@@ -27,14 +20,8 @@ export class Segments {
 
   /** Whether the edge has the same bytes. */
   async verify(url: string, data: ArrayBuffer): Promise<boolean> {
-    const name = nameOf(url);
-    const expected = this.hashes.get(name) ?? await this.edgeHash(name);
-    return expected === await sha256(data);
-  }
-
-  private async edgeHash(name: string): Promise<string | null> {
-    const { status, body } = await this.source.get(name.replace(/\.m4s$/, ".sha256"), timeoutSignal(HASH_TIMEOUT_MS));
-    return status === 200 ? new TextDecoder().decode(body) : null;
+    const { status, body } = await this.source.get(nameOf(url).replace(/\.m4s$/, ".sha256"), timeoutSignal(HASH_TIMEOUT_MS));
+    return status === 200 && new TextDecoder().decode(body) === await sha256(data);
   }
 }
 

@@ -1,12 +1,13 @@
-// Takes the place of `bittorrent-tracker` in p2p-media-loader (see p2p-script.mjs). That one cannot renew a token, waits
-// up to five minutes to reconnect, and keeps the connection to a viewer whom the edge has removed.
+// Takes the place of p2p-media-loader's `WebTorrentManager` (see p2p-script.mjs). That one cannot renew a token, and keeps
+// the connection to a viewer whom the edge has removed.
 //
 // Peers are connected only while both are connected to the tracker.
 
-import Peer from "@thaunknown/simple-peer/lite.js";
 import { listen } from "../../client/src/abort";
 import { canShare, connection, type P2pSource } from "../../client/src/media/p2p";
 import { after, type Cancel } from "../../client/src/timers";
+import type * as library from "../../node_modules/p2p-media-loader-core/lib/webtorrent/webtorrent-manager/index";
+import { Peer } from "./peer";
 import { hex } from "./segments";
 
 /** It makes offers until it has this many peers, and accepts them until it has the most. */
@@ -16,7 +17,7 @@ const MAX_PEERS = 16;
 const RETRY_MS = 1_000;
 const MAX_RETRY_MS = 60_000;
 
-interface Options { infoHash: Uint8Array; announce: [P2pSource["tracker"]]; rtcConfig: RTCConfiguration }
+type Events = library.WebTorrentManagerEventMap;
 
 interface Message {
   interval?: number;
@@ -30,23 +31,22 @@ interface Message {
   answer?: RTCSessionDescriptionInit;
 }
 
-export default class TrackerClient {
+export class WebTorrentManager implements Pick<library.WebTorrentManager, "addEventListener" | "start" | "destroy"> {
   private socket: WebSocket | null = null;
-  private peerId = "";
   private failures = 0;
   private wasAccepted = false;
   private cancelTimer: Cancel | undefined;
-  private onPeer: (peer: Peer) => void = () => {};
+  private readonly listeners: Partial<Events> = {};
   /** By peer ID. */
   private readonly peers = new Map<string, Peer>();
   /** Those that are not answered yet, by offer ID. */
   private readonly offers = new Map<string, Peer>();
   private readonly listening = new AbortController();
 
-  constructor(private readonly options: Options) {}
+  constructor(private readonly config: library.WebTorrentManagerConfig) {}
 
-  on(event: string, listener: (peer: Peer) => void): void {
-    if (event === "peer") this.onPeer = listener;
+  addEventListener<K extends keyof Events>(event: K, listener: Events[K]): void {
+    this.listeners[event] = listener;
   }
 
   start(): void {
@@ -61,14 +61,13 @@ export default class TrackerClient {
 
   private async connect(): Promise<void> {
     try {
-      const url = await this.options.announce[0](this.failures);
+      const url = await (this.config.trackerUrls[0] as unknown as P2pSource["tracker"])(this.failures);
       if (this.listening.signal.aborted || this.socket) return;
       if (!canShare()) return this.reconnect();
       this.socket = new WebSocket(url.replace(/^http/, "ws"));
     } catch {
       return this.reconnect();
     }
-    this.peerId = randomId();
     this.socket.onopen = () => this.send({ event: "started" });
     this.socket.onmessage = ({ data }) => this.receive(JSON.parse(data));
     this.socket.onclose = () => this.reconnect();
@@ -89,8 +88,7 @@ export default class TrackerClient {
     if (this.socket) this.socket.onclose = this.socket.onmessage = null;
     this.socket?.close();
     this.socket = null;
-    for (const peer of [...this.peers.values(), ...this.offers.values()]) peer.destroy();
-    this.peers.clear();
+    for (const peer of [...this.peers.values(), ...this.offers.values()]) peer.close();
     this.offers.clear();
   }
 
@@ -101,53 +99,49 @@ export default class TrackerClient {
       this.cancelTimer = after(interval * 1_000, () => this.send({}));
     }
     if (candidates !== undefined) this.offer(Math.min(candidates, WANTED_PEERS - this.connectedCount()));
-    if (left) this.peers.get(left)?.destroy();
+    if (left) this.peers.get(left)?.close();
     if (peer_id && offer && this.peers.size < MAX_PEERS) {
-      const peer = this.createPeer(false);
-      peer.on("signal", (answer) => this.send({ to_peer_id: peer_id, offer_id, answer }));
-      this.add(peer_id, peer, offer);
+      const peer = new Peer();
+      this.add(peer_id, peer);
+      void peer.describe((answer) => this.send({ to_peer_id: peer_id, offer_id, answer }), offer);
     }
     const offered = this.offers.get(offer_id);
-    if (peer_id && answer && offered) {
+    if (peer_id && answer && offered && !offered.isClosed) {
       this.offers.delete(offer_id);
-      this.add(peer_id, offered, answer);
+      this.add(peer_id, offered);
+      offered.connection.setRemoteDescription(answer).catch(offered.close);
     }
   }
 
   /** Replaces the offers of the last interval. */
   private offer(count: number): void {
-    for (const peer of this.offers.values()) peer.destroy();
+    for (const peer of this.offers.values()) peer.close();
     this.offers.clear();
     for (let i = 0; i < count; i++) {
-      const [offer_id, peer] = [randomId(), this.createPeer(true)];
+      const [offer_id, peer] = [randomId(), new Peer()];
       this.offers.set(offer_id, peer);
-      peer.on("signal", (offer) => this.send({ offers: [{ offer_id, offer }] }));
+      void peer.describe((offer) => this.send({ offers: [{ offer_id, offer }] }));
     }
   }
 
-  private createPeer(initiator: boolean): Peer {
-    const peer = new Peer({ initiator, trickle: false, config: this.options.rtcConfig });
-    // It closes itself, and segments come from elsewhere.
-    peer.on("error", () => {});
-    return peer;
+  private add(peerId: string, peer: Peer): void {
+    const { connection, channel, close } = peer;
+    this.peers.get(peerId)?.close();
+    this.peers.set(peerId, peer);
+    channel.onopen = () => { if (!peer.isClosed) this.listeners.peerConnected?.({ peerId, trackerUrl: "", connection, channel, close }); };
+    peer.onClose = () => {
+      this.peers.delete(peerId);
+      this.listeners.peerDisconnected?.({ peerId, trackerUrl: "", disconnectReason: "closed" });
+    };
   }
 
-  private add(id: string, peer: Peer, description: RTCSessionDescriptionInit): void {
-    if (peer.destroyed) return;
-    this.peers.get(id)?.destroy();
-    this.peers.set(id, peer);
-    peer.on("close", () => { if (this.peers.get(id) === peer) this.peers.delete(id); });
-    peer.id = hex(new TextEncoder().encode(id));
-    this.onPeer(peer);
-    peer.signal(description);
-  }
-
-  private connectedCount(): number { return [...this.peers.values()].filter((it) => it.connected).length; }
+  private connectedCount(): number { return [...this.peers.values()].filter((it) => it.channel.readyState === "open").length; }
 
   private send(fields: object): void {
     if (this.socket?.readyState !== WebSocket.OPEN) return;
-    const info_hash = String.fromCharCode(...this.options.infoHash);
-    this.socket.send(JSON.stringify({ action: "announce", info_hash, peer_id: this.peerId, ...fields }));
+    // The library elects the peer that loads a segment over HTTP by these IDs, so the tracker must get the library's.
+    const { infoHash: info_hash, peerId: peer_id } = this.config;
+    this.socket.send(JSON.stringify({ action: "announce", info_hash, peer_id, ...fields }));
   }
 }
 

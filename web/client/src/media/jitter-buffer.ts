@@ -6,7 +6,7 @@
 /** The longest audio buffer of a listener. A browser catches up on this much within 3 s when she goes on stage. */
 export const LISTENING_MS = 600;
 /** By how much video may lag behind the audio to avoid freezes. */
-export const MAX_LAG_MS = 270;
+export const MAX_LAG_MS = 230;
 /** What a freeze or a fade adds. */
 const INCREASE_MS = 400;
 /** Shorter gaps in the audio are packet loss, and are concealed well. */

@@ -50,7 +50,8 @@ export async function listRecordings({ urls, room, token, id, cdn }: RecordingsO
   let failure: LongspanError | undefined;
   for (const edge of urls.map(httpOf)) {
     try {
-      const response = await fetch(`${edge}/recordings/${encodeURIComponent(room)}?${query}`, { cache: "no-store", signal: requestTimeout(ANSWER_MS) });
+      const search = query.toString();
+      const response = await fetch(`${edge}/recordings/${encodeURIComponent(room)}${search && `?${search}`}`, { cache: "no-store", signal: requestTimeout(ANSWER_MS) });
       if (response.ok) return (await response.json() as { recordings: Recording[] }).recordings.map((it) => ({ ...it, url: new URL(it.url, `${edge}/`).href }));
       const { status, code, message } = await refusal(response);
       failure = status < 500 && status !== 429 ? new Refused(code, message) : new LongspanError(code, message);

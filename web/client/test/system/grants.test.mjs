@@ -6,13 +6,12 @@ import { test } from "node:test";
 import * as classroom from "../../dist/classroom.js";
 import { connect } from "../../dist/index.js";
 import { Backbone, within } from "../backbone.mjs";
-import { WebSocket } from "../socket.mjs";
 import { tokenOf } from "../tokens.mjs";
 
 test("students and teachers may publish what the schema says", async () => {
   const backbone = await Backbone.start(["cn-shanghai", "hk", "sg"]);
   try {
-    const join = async (sub) => connect({ urls: [backbone.edge("hk").http], room: "math", token: await tokenOf(backbone, sub), WebSocket });
+    const join = async (sub) => connect({ urls: [backbone.edge("hk").http], room: "math", token: await tokenOf(backbone, sub) });
     const [anna, li] = [await join("anna"), await join("ms-li")];
     await within("both are in the room", () => anna.phase === "open" && li.phase === "open");
     assert.deepEqual([anna.member, li.member], ["anna", "ms-li"]);
@@ -37,7 +36,7 @@ test("students and teachers may publish what the schema says", async () => {
     const { seq } = await anna.publish(say("still here"));
     await within("the teacher hears her", () => li.seq >= seq);
     let history;
-    const late = connect({ urls: [backbone.edge("sg").http], room: "math", token: await tokenOf(backbone, "anna", "ben"), history: true, WebSocket });
+    const late = connect({ urls: [backbone.edge("sg").http], room: "math", token: await tokenOf(backbone, "anna", "ben"), history: true });
     late.on("history", ({ messages }) => { history = messages.map(({ from, body }) => `${from}: ${body.text}`); });
     await within("a latecomer is in the room", () => late.phase === "open");
     assert.deepEqual(history, ["anna: hello", "ms-li: hello", "anna: still here"]);

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../dist/index.js";
 import { Backbone, within } from "../backbone.mjs";
-import { WebSocket } from "../socket.mjs";
 
 const EACH = 150;
 
@@ -17,7 +16,7 @@ test("a member moves from a killed edge to another, and no message is lost", asy
     const phases = [];
     const join = (who, urls) => {
       const client = connect({
-        urls, room: "talk", WebSocket, onEvent: (event) => {
+        urls, room: "talk", onEvent: (event) => {
           if (event.type === "ev") told[who].push(event);
           if (event.type === "gap") told[who].push("gap");
           if (event.type === "status" && who === "ann") phases.push(event.phase);
@@ -76,7 +75,7 @@ test("a member moves from a killed edge to another, and no message is lost", asy
     const stale = ann.publish({ topic: "page", class: "state", key: "page/ben", if: revision, body: "too late" });
     await assert.rejects(stale, ({ code, limit }) => code === "conflict" && limit > revision);
     await assert.rejects(ann.publish({ topic: "x".repeat(65), class: "log" }), ({ code, limit }) => code === "too_long" && limit === 64);
-    const stranger = connect({ urls: [sg.http], room: "talk", token: "not.a.token", WebSocket });
+    const stranger = connect({ urls: [sg.http], room: "talk", token: "not.a.token" });
     clients.push(stranger);
     const left = new Promise((resolve) => stranger.on("status", ({ phase, error }) => { if (phase === "closed") resolve(error); }));
     assert.equal((await within("a bad token is told", left)).code, "token_invalid");
@@ -96,7 +95,7 @@ test("members move from a stopping edge, and none of their messages is lost or u
     const [hk, sg] = [backbone.edge("hk"), backbone.edge("sg")];
     const seen = [];
     const went = [];
-    client = connect({ urls: [hk.http, sg.http], room: "talk", WebSocket });
+    client = connect({ urls: [hk.http, sg.http], room: "talk" });
     client.on("ev", ({ seq, topic }) => { if (topic === "chat") seen.push(seq); });
     client.on("goaway", ({ alternatives }) => went.push(alternatives));
     await within("it is in the room", () => client.phase === "open");

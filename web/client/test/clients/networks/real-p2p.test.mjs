@@ -72,9 +72,9 @@ test("pages in a swarm share segments, and play on when peers lie or cannot be r
   const share = await play("sharing", swarm, MEASURED_SEGMENTS);
   assert.ok(ASSERTS_PUNCTUALITY ? share >= LEAST_SHARE : share > 0, `${share} of the bytes came from peers`);
 
-  // Without randomness the library loads each segment at once, so the others ask the liar.
+  // The others ask the liar for the segments that it is elected to load.
   const [liar, ...honest] = swarm;
-  await liar.eval("probe.lies = true; Math.random = () => 0; 0");
+  await liar.eval("probe.lies = true; 0");
   await all("the liar is dropped", [liar], "probe.victims.length >= 2 && probe.victims.every((it) => it.readyState === 'closed')");
   await play("after a liar", honest, 4);
   assert.equal(sum(await each(honest, "probe.wrongSegments")), 0);

@@ -8,7 +8,6 @@ import { fileURLToPath } from "node:url";
 import { connect } from "../../../dist/index.js";
 import { Backbone, within } from "../../backbone.mjs";
 import { Page } from "../../chromium.mjs";
-import { WebSocket } from "../../socket.mjs";
 
 const LESSON = fileURLToPath(new URL("../../../../../lab/sample/sample-lesson.flv", import.meta.url));
 const LARGE_CLASS = 200;
@@ -43,7 +42,7 @@ test("a class that grows watches by HLS, while its edges are drained, frozen and
   await within("a small class gets WebRTC", async () => await text("transport") === "WebRTC");
   await page.eval(RECORD);
   for (let i = 1; i < LARGE_CLASS; i++) {
-    const member = connect({ urls: [origin.http], room: "math", WebSocket });
+    const member = connect({ urls: [origin.http], room: "math" });
     undo.push(() => member.close());
     await within("another member is here", () => member.phase === "open");
   }
