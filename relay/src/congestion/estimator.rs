@@ -525,9 +525,15 @@ impl Estimator {
         control_for: Option<(Sample, f64)>,
         sample: &Sample,
     ) {
-        let is_known = self
-            .bottleneck()
-            .is_some_and(|it| it.agrees(sample.delivered / (1.0 - self.loss.share())));
+        let has_queue = |sample, rate| {
+            let queue = self.queue_of(sample, Some(rate), 4);
+            queue.is_some_and(|it| self.has_queue(it))
+        };
+        // Random loss can make a faster test agree with an estimate, so that alone confirms none.
+        let is_known = self.bottleneck().is_some_and(|it| {
+            (it.is_confirmed || it.is_policer || has_queue(sample, rate))
+                && it.agrees(sample.delivered / (1.0 - self.loss.share()))
+        });
         // A slower test would only prolong the overload.
         let has_grown = self.is_overloaded()
             && (self.bottleneck()).is_some_and(|found| sample.delivered > found.capacity);
@@ -538,10 +544,9 @@ impl Estimator {
             }
             None => return self.start(now, kind, 0.9 * sample.delivered, Some((*sample, rate))),
             Some((high, higher)) => {
-                match self
-                    .loss
-                    .compare(&high, sample, self.bottleneck().is_none())
-                {
+                let has_queue = has_queue(&high, higher);
+                let is_unpaced = self.bottleneck().is_none();
+                match self.loss.compare(&high, sample, is_unpaced, has_queue) {
                     Some(random_loss) => (high, higher, random_loss),
                     None => {
                         return self.start(
@@ -610,6 +615,15 @@ impl Estimator {
         // A delay that a faster rate does not raise is no queue of ours: the route may have changed.
         let queue = self.queue_of(sample, Some(rate), 6);
         let mut next_rate = 2.0 * rate;
+        if self.bottleneck().is_none() {
+            // Traffic waits for the search. It may have grown since that began, and what is lost has to be sent again.
+            let peak = if self.catching_up.is_none() {
+                self.peak.0
+            } else {
+                0.0
+            };
+            next_rate = 2.0 * rate.max(peak) / (1.0 - self.loss.share());
+        }
         if let Some(rtt) = sample
             .rtt
             .filter(|_| sample.sent >= PASSED * rate && queue.is_some_and(|it| self.has_queue(it)))

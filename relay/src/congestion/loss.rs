@@ -78,9 +78,24 @@ impl RandomLoss {
 
     /// Takes a sample that lost packets and one that was sent below its delivery rate. Returns the share that the first lost
     /// at random; `None`: the second may have been too fast as well. `is_unpaced`: earlier losses may have been those of a bottleneck.
-    pub fn compare(&mut self, high: &Sample, low: &Sample, is_unpaced: bool) -> Option<f64> {
+    /// `has_queue`: the first has met one.
+    pub fn compare(
+        &mut self,
+        high: &Sample,
+        low: &Sample,
+        is_unpaced: bool,
+        has_queue: bool,
+    ) -> Option<f64> {
         let weight = 1.0 / high.packets.max(1.0) + 1.0 / low.packets.max(1.0);
-        let deviation = (BURST_VARIANCE * low.loss * (1.0 - low.loss) * weight).sqrt();
+        // A short test on a lossy link may lose little by luck. Without other signs of a bottleneck, both samples
+        // therefore estimate how much chance explains, as in a two-proportion z-test.
+        let share = match is_unpaced && !has_queue && low.loss > 0.0 {
+            true => {
+                (high.loss * high.packets + low.loss * low.packets) / (high.packets + low.packets)
+            }
+            false => low.loss,
+        };
+        let deviation = (BURST_VARIANCE * share * (1.0 - share) * weight).sqrt();
         let depends_on_rate = high.loss > low.loss + 2.5 * deviation + 0.03;
         if depends_on_rate && low.loss > DOUBTFUL && self.is_exceeded_by(low) {
             return None;

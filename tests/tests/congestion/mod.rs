@@ -275,8 +275,9 @@ fn a_short_link_carries_its_lessons_between_busy_machines() {
     assert!(late < 0.001, "{late}");
 }
 
-#[test]
-fn heavy_loss_that_is_not_congestion_takes_nothing_away() {
+/// The share of late frames when ten lessons begin on a link with heavy loss that is not congestion. All have to arrive
+/// within `patience` after the last one.
+fn late_under_heavy_loss(seed: u64, patience: Duration) -> f64 {
     let lossy = Profile {
         jitter: Jitter::Exponential { share_of_rtt: 0.02 },
         loss: Loss::GilbertElliott {
@@ -285,15 +286,31 @@ fn heavy_loss_that_is_not_congestion_takes_nothing_away() {
         },
         ..Profile::internet()
     };
-    let mut net = pair(Controller::Ours, ONE_WAY, &lossy, seed());
+    let mut net = pair(Controller::Ours, ONE_WAY, &lossy, seed);
     let mut lessons = Lessons::new(10);
     let from = net.now;
     lessons.run(&mut net, secs(10));
-    assert!(lessons.finish(&mut net, secs(5)), "frames are missing");
+    assert!(lessons.finish(&mut net, patience), "frames are missing");
     // Two repairs, each a round trip and a little.
     let late = lessons.later_than(ALLOWED + Duration::from_millis(450), from, net.now);
     println!("{late} {:?}", net.counts[0]);
+    late
+}
+
+#[test]
+fn heavy_loss_that_is_not_congestion_takes_nothing_away() {
+    let late = late_under_heavy_loss(seed(), secs(5));
     assert!(late < 0.05, "{late}");
+}
+
+/// An early search holds back a second or so of the lessons. A false bottleneck lasts much longer.
+#[test]
+fn a_lucky_test_on_a_lossy_link_finds_no_bottleneck() {
+    for seed in seed()..seed() + 24 {
+        // A burst of loss at the very end takes QUIC's probes, whose pauses double.
+        let late = late_under_heavy_loss(seed, secs(60));
+        assert!(late < 0.2, "seed {seed}: {late}");
+    }
 }
 
 /// Why the library's controllers are not taken (docs/decisions/congestion.md): loss-based ones
