@@ -213,6 +213,11 @@ impl Congestion {
         self.random_loss
     }
 
+    /// The same while no bottleneck is known.
+    pub(crate) fn unlimited_loss(&self) -> Option<f32> {
+        self.limit.is_none().then_some(self.random_loss)
+    }
+
     /// Takes whether anything is withheld because of the limit, and whether many speakers and some video fill the link.
     /// Returns whether to restart the estimator.
     pub(crate) fn review(&mut self, now: Instant, is_withholding: bool, is_crowded: bool) -> bool {

@@ -116,7 +116,7 @@ impl Downlink {
         let is_withheld = |(demand, layer): (&Demand, &usize)| *layer > demand.best();
         let is_withholding =
             is_short || copies < wanted_copies || demands.iter().zip(&layers).any(is_withheld);
-        let loss = limit.is_none().then(|| self.congestion.random_loss());
+        let loss = self.congestion.unlimited_loss();
         let is_lowered = is_withholding || demands.iter().any(|it| it.current > it.best());
         let was_random = self.loss_cause.is_random();
         self.loss_cause.review(now, loss, is_lowered);

@@ -51,6 +51,7 @@ mod player;
 mod receiver;
 mod recent;
 mod repetitions;
+mod resend_copies;
 mod routes;
 mod send_queue;
 mod sequences;

@@ -35,6 +35,7 @@ use super::{
     peer_terms::PeerEvent,
     player::{Layers, Player},
     receiver::Receiver,
+    resend_copies::ResendCopies,
     routes,
     sequences::Sequences,
     socket::Datagram,
@@ -92,6 +93,7 @@ pub(super) struct Session {
     requests: VecDeque<Request>,
     measurement: Measurement,
     delay: OneWayDelay,
+    copies: ResendCopies,
     /// The round trip and the packet loss in the newest receiver report.
     report: Option<(Duration, f32)>,
     /// When the client last sent anything.
@@ -132,6 +134,7 @@ impl Session {
             requests: VecDeque::new(),
             measurement: Measurement::default(),
             delay: OneWayDelay::default(),
+            copies: ResendCopies::default(),
             report: None,
             heard: now,
             audio_sent: now,
@@ -250,7 +253,7 @@ impl Session {
             // ICE gives up on a client without consent checks, such as GStreamer. Its media shows that it is there.
             if self.has_connected && self.absent_until.is_some() && !routes::is_stun(bytes) {
                 self.absent_until = Some(now + ABSENCE);
-                self.client_address = Some(from).filter(|_| protocol == Protocol::Udp);
+                self.client_address = (protocol == Protocol::Udp).then_some(from);
             }
             let channels = self.peer.as_mut().map(|peer| &mut peer.channels);
             if channels.is_none_or(|channels| channels.admits(now, bytes)) {
@@ -418,22 +421,22 @@ impl Session {
         }
     }
 
-    /// SRTP leaves the SSRC unencrypted, which names the stream.
-    fn count(&mut self, datagram: &[u8]) {
-        let ssrc = datagram.get(8..12).and_then(|bytes| bytes.try_into().ok());
-        let ssrc = ssrc.map(|bytes| u32::from_be_bytes(bytes).into());
-        let carries = |player: &Player| {
+    /// The watched stream that a datagram carries, and whether that is on its SSRC for retransmissions. SRTP leaves the
+    /// SSRC unencrypted.
+    fn stream_of(&self, datagram: &[u8]) -> Option<(StreamId, bool)> {
+        let ssrc = u32::from_be_bytes(datagram.get(8..12)?.try_into().ok()?).into();
+        self.downlink.players.iter().find_map(|(id, player)| {
             let mut ssrcs = player.lines().iter().filter_map(|line| line.ssrcs);
-            ssrcs
-                .any(|(main, resent)| ssrc.is_some_and(|ssrc| ssrc == main || Some(ssrc) == resent))
-        };
-        let mut players = self.downlink.players.iter();
-        let stream = players
-            .find(|(_, player)| carries(player))
-            .map(|(id, _)| *id);
+            let (main, _) = ssrcs.find(|(main, resent)| *main == ssrc || *resent == Some(ssrc))?;
+            Some((*id, main != ssrc))
+        })
+    }
+
+    /// Adds to the bytes that were sent.
+    fn count(&mut self, stream: Option<StreamId>, size: usize) {
         match self.sent.last_mut() {
-            Some((last, bytes)) if *last == stream => *bytes += datagram.len(),
-            _ => self.sent.push((stream, datagram.len())),
+            Some((last, bytes)) if *last == stream => *bytes += size,
+            _ => self.sent.push((stream, size)),
         }
     }
 
@@ -494,7 +497,8 @@ impl Session {
                     let mut known = self.tcp.iter();
                     if let Some((_, sender)) = known.find(|(it, _)| *it == transmit.destination) {
                         sender.send(&self.rtc, &transmit.contents);
-                        self.count(&transmit.contents);
+                        let stream = self.stream_of(&transmit.contents).map(|(id, _)| id);
+                        self.count(stream, transmit.contents.len());
                     }
                 }
                 Ok(Output::Transmit(transmit)) => {
@@ -503,8 +507,15 @@ impl Session {
                     if routes::is_stun(&transmit.contents) {
                         self.client_address = Some(transmit.destination);
                     }
-                    self.count(&transmit.contents);
-                    outbox.push(transmit.destination, from, &transmit.contents);
+                    let (stream, is_resent) = self.stream_of(&transmit.contents).unzip();
+                    let is_copied = match is_resent {
+                        Some(is_resent) => self.copies.send(is_resent),
+                        None => self.copies.copies_control(&transmit.contents),
+                    };
+                    for _ in 0..=usize::from(is_copied) {
+                        self.count(stream, transmit.contents.len());
+                        outbox.push(transmit.destination, from, &transmit.contents);
+                    }
                 }
                 Ok(Output::Event(event)) => self.event(event, now),
                 Err(error) => return self.fail(&error),
@@ -596,6 +607,9 @@ impl Session {
                     let ssrc = |line: Option<Line>| Some(line?.ssrcs?.0);
                     if ssrc(player.lines().video) == Some(nack.ssrc) {
                         player.repetitions.packets_requested();
+                        let counts = nack.reports.iter().map(|it| 1 + it.blp.count_ones());
+                        let loss = self.downlink.congestion.unlimited_loss();
+                        self.copies.requested(counts.sum::<u32>() as usize, loss);
                     } else if ssrc(player.lines().audio) == Some(nack.ssrc) {
                         for entry in nack.reports.iter() {
                             player.audio_sender().request(entry.pid, entry.blp);
@@ -632,12 +646,14 @@ impl Session {
         let levels = levels.map(|(mid, level)| PeerEvent::Level(mid.to_string(), level));
         self.requests.extend(levels.map(Request::Notify));
         self.is_over |= now > self.used + EMPTY;
+        self.copies
+            .received(stats.ingress_loss_fraction.unwrap_or(0.0));
         let measured = match stats.rtt {
             Some(_) => self.delay.get().zip(stats.egress_loss_fraction),
             None => self.report,
         };
         if let Some(((delay, loss), estimate)) = measured.zip(stats.bwe_tx) {
-            let estimate = estimate.as_u64();
+            let (estimate, loss) = (estimate.as_u64(), self.copies.link_loss(loss));
             (self.downlink.congestion).handle(
                 now,
                 Feedback {

@@ -66,6 +66,16 @@ fn random_loss_is_repaired_and_pauses_no_video() {
 }
 
 #[test]
+fn copies_of_retransmissions_halve_the_pauses_of_video_under_random_loss() {
+    let mut class = Class::of(SMALL_CAMERA, 120);
+    class.link.loss = 0.15;
+    class.run(10);
+    let (_, frozen) = class.follow(&[100_000_000; 600]);
+    // This client has no jitter buffer. Without the copies it waits for 33 to 40 % of the time.
+    assert!(frozen < 0.28, "{frozen}");
+}
+
+#[test]
 fn random_loss_keeps_the_resolution_and_a_policer_lowers_it() {
     for (source, loss) in [(SMALL_CAMERA, 0.15), (BROWSER, 0.05), (BROWSER, 0.15)] {
         let mut class = Class::of(source, 120);
@@ -144,7 +154,8 @@ fn a_longer_path_is_not_taken_for_a_queue() {
         let mut class = Class::of(source, 20);
         (class.link.delay, class.link.loss) = (Duration::from_millis(70), 0.15);
         class.run(8);
-        let received = class.run(10);
+        // On average 0.4 % is lost. Among fewer packets, chance alone can make that 1 %.
+        let received = class.run(40);
         assert!(received.audio >= 0.99, "{received:?}");
         assert!(!class.notices.last().is_some_and(|it| it.contains("paused")));
     }
