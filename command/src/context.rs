@@ -79,7 +79,7 @@ pub struct Context {
 pub struct Watch {
     /// Refresh every second until Ctrl-C
     #[arg(short, long)]
-    watch: bool,
+    pub watch: bool,
 }
 
 impl Watch {

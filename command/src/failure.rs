@@ -13,7 +13,7 @@ pub enum Kind {
     NotFound,
     /// Forbidden by policy, permissions or a safety check.
     Refused,
-    /// It is stored, but some nodes have not confirmed it.
+    /// Some nodes have not confirmed a change that is stored, or their part of an answer.
     Unconfirmed,
 }
 

@@ -305,10 +305,12 @@ impl Edge {
                 "room actions",
                 Box::pin(actions_recorded(streams.node.clone())),
             );
-            tokio::join!(
-                witnessed,
-                jobs.send_last_reports(streams.node.has_controller())
+            let is_witnessed = witnessed.await;
+            jobs.report_last(
+                "the ends of recorded streams",
+                Box::pin(ready(is_witnessed)),
             );
+            jobs.send_last_reports(streams.node.has_controller()).await;
             node_stop.cancel();
             drop(answers.await);
             if let Err(error) = node.await {

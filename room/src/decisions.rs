@@ -21,7 +21,7 @@ pub(crate) const UNSET: u64 = 2;
 pub(crate) const FORBIDDEN: u64 = 3;
 
 /// A dozen edges can each decide all matters. Beyond that the oldest decision is dropped, a replaced one first.
-const KEPT: usize = 64;
+const MAX_DECISIONS: usize = 64;
 
 /// The operator API has the empty name.
 pub(crate) fn author(edge: &str) -> u32 {
@@ -31,7 +31,7 @@ pub(crate) fn author(edge: &str) -> u32 {
 /// Adds a decision whose author had `seen` these.
 pub(crate) fn add(all: &mut Vec<Decision>, new: Decision, seen: &[Decision]) {
     let is_replaced = |it: &&Decision| it.matter == new.matter;
-    for earlier in seen.iter().take(KEPT).filter(is_replaced) {
+    for earlier in seen.iter().take(MAX_DECISIONS).filter(is_replaced) {
         merge(
             all,
             Decision {
@@ -52,7 +52,7 @@ fn merge(all: &mut Vec<Decision>, new: Decision) {
         Err(at) => all.insert(at, new),
     }
     let least = (0..all.len()).min_by_key(|at| (all[*at].value > 0, all[*at].at_ms));
-    if let Some(at) = least.filter(|_| all.len() > KEPT) {
+    if let Some(at) = least.filter(|_| all.len() > MAX_DECISIONS) {
         all.remove(at);
     }
 }

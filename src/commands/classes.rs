@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use longspan_api::{ClassDetails, ClassRetention, ClassRetentionRequest, Classes};
+use longspan_api::{ClassDetails, ClassRetention, ClassRetentionRequest, Classes, MissingRecords};
 use longspan_command::{Context, Outcome, Watch, fields, http::escape, output, table};
 
 use super::{
@@ -92,7 +92,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         }
         Verb::Show { id } => {
             let json = api.get(&format!("/classes/{}", escape(&id))).await?;
-            printable::show(context.format, json, show)
+            let lists = ["missing_attendance", "missing_usage"];
+            printable::show_whole(context.format, json, &lists, show)
         }
         Verb::Attendance {
             id,
@@ -100,12 +101,19 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             utc_offset,
         } => {
             let path = format!("/classes/{}/attendance", escape(&id));
+            let json = api.get(&path).await?;
             if !excel {
-                return printable::show(context.format, api.get(&path).await?, room_events::list);
+                return printable::show_whole(
+                    context.format,
+                    json,
+                    &["missing"],
+                    room_events::list,
+                );
             }
             let offset = utc_offset.map(|hours| hours.to_string());
             let path = with_query(&format!("{path}.csv"), &[("utc_offset", offset.as_deref())]);
-            room_events::print_csv(&api.text(&path).await?)
+            room_events::print_csv(&api.text(&path).await?)?;
+            printable::check_whole(&json, &["missing"])
         }
         Verb::Retention {
             tenant,
@@ -160,6 +168,9 @@ fn show(
         class,
         recordings,
         usage,
+        nodes,
+        missing_attendance,
+        missing_usage,
     }: ClassDetails,
 ) -> String {
     let gb = |bytes: u64| format!("{:.3} GB", bytes as f64 / 1e9);
@@ -179,6 +190,9 @@ fn show(
     let recordings = recordings
         .iter()
         .map(|recording| format!("{} ({})", recording.id, recording.state));
+    let missing = |all: Vec<MissingRecords>| {
+        Vec::from_iter(all.iter().map(|it| format!("{}: {}", it.node, it.reason)))
+    };
     fields! {
         "Class" => class.id,
         "Room" => format!("{}/{}", class.tenant, class.room),
@@ -189,7 +203,10 @@ fn show(
         "Participants" => class.participants,
         "Participant minutes" => class.participant_minutes.map(|minutes| format!("{minutes:.1}")),
         "Attendance" => class.attendance,
+        "Missing attendance" => missing(missing_attendance),
         "Usage" => usage,
+        "Missing usage" => missing(missing_usage),
+        "Nodes" => Some(output::join(nodes, ", ")).filter(|text| !text.is_empty()),
         "Recordings" => Some(output::join(recordings, ", ")).filter(|text| !text.is_empty()),
     }
 }

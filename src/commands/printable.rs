@@ -1,6 +1,8 @@
 //! Shows responses that contain text from users and tenants, which must not control the terminal.
 
-use longspan_command::{Context, Format, Outcome, Watch, output};
+use std::collections::BTreeSet;
+
+use longspan_command::{Context, Failure, Format, Outcome, Watch, output};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -26,6 +28,30 @@ pub async fn get<T: DeserializeOwned>(
     let api = context.api()?;
     let once = async || show(context.format, api.get(path).await?, &render);
     watch.repeat(once).await
+}
+
+/// Fails if a response has nodes in one of these lists, because their part of it is missing.
+pub fn check_whole(response: &Value, lists: &[&str]) -> Outcome {
+    let entries = lists.iter().filter_map(|list| response[list].as_array());
+    let nodes = BTreeSet::from_iter(entries.flatten().filter_map(|it| it["node"].as_str()));
+    match nodes.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::unconfirmed(format!(
+            "the answer may lack the part of {}",
+            escaped(&output::join(nodes, ", "))
+        ))),
+    }
+}
+
+/// [`show`], and then [`check_whole`].
+pub fn show_whole<T: DeserializeOwned>(
+    format: Format,
+    response: Value,
+    lists: &[&str],
+    render: impl FnOnce(T) -> String,
+) -> Outcome {
+    let whole = check_whole(&response, lists);
+    show(format, response, render).and(whole)
 }
 
 /// Writes control characters and those that reorder text (Unicode UAX #9) as `\u{1b}`.

@@ -78,7 +78,7 @@ pub fn print_csv(csv: &str) -> Outcome {
     }
 }
 
-pub fn list(Attendance { participants }: Attendance) -> String {
+pub fn list(Attendance { participants, .. }: Attendance) -> String {
     table! { attendee in &participants;
         "IDENTITY" => attendee.identity,
         "NAME" => attendee.name,

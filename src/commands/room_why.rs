@@ -43,7 +43,7 @@ pub async fn run(options: Why, context: &Context) -> Outcome {
         .api()?
         .get(&options.room.path_with("/why", &query))
         .await?;
-    printable::show(context.format, response, show)
+    printable::show_whole(context.format, response, &["missing"], show)
 }
 
 fn show(why: Diagnosis) -> String {

@@ -70,7 +70,12 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
     let (api, path) = (context.api()?, with_query(route, &query));
     match options.csv || options.excel {
         true => output::print(&api.text(&path).await?),
-        false => printable::show(context.format, api.get(&path).await?, render),
+        false => printable::show_whole(
+            context.format,
+            api.get(&path).await?,
+            &["incomplete"],
+            render,
+        ),
     }
 }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::Recording;
+use crate::{MissingRecords, Recording};
 
 /// One use of a room, from its `room.started` to its `room.ended`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -37,7 +37,7 @@ string_enum! {
         Live = "live",
         /// It is stored with the class.
         Complete = "complete",
-        /// It is stored, but events were lost, so participants or time may be missing.
+        /// It is stored, but events were lost or an edge has not confirmed its part, so participants or time may be missing.
         Incomplete = "incomplete",
         /// The room's residency does not allow storing it. It can be read for as long as the room's events.
         Confined = "confined",
@@ -62,6 +62,15 @@ pub struct ClassDetails {
     pub recordings: Vec<Recording>,
     /// Null until half a minute after its end.
     pub usage: Option<ClassUsage>,
+    /// The edges and relays that have served it: the edges from its end on, and all once it has its usage.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
+    /// The edges whose part of the attendance may be missing. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_attendance: Vec<MissingRecords>,
+    /// The nodes whose part of the usage is missing. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_usage: Vec<MissingRecords>,
 }
 
 /// The traffic of a class.
@@ -75,7 +84,7 @@ pub struct ClassUsage {
     pub fec_bytes: u64,
     /// Those two at the links' prices when it ended, without committed rates.
     pub cost: f64,
-    /// False if a node did not respond, or had lost telemetry.
+    /// False if the part of a node that has served the class is missing.
     pub is_complete: bool,
 }
 

@@ -133,6 +133,9 @@ pub struct SequenceQuery {
 pub struct Attendance {
     /// The participants.
     pub participants: Vec<Attendee>,
+    /// For a class that has ended: the edges whose part may be missing. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<crate::MissingRecords>,
 }
 
 /// One identity's time in a room.

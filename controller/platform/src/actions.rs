@@ -20,7 +20,7 @@ use crate::{
     classes::{Classes, class_id},
     context::Context,
     erasures::Erasures,
-    rooms::{Rooms, audit},
+    rooms::{Effect, Rooms, audit},
     secrets::hashed,
     tenants::Tenants,
 };
@@ -40,6 +40,9 @@ const ERASED: &str = "(erased)";
 struct Receipt {
     /// The action's own time, Unix ms.
     at_ms: u64,
+    /// Its class was over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_void: bool,
 }
 
 impl Resource for Receipt {
@@ -47,8 +50,8 @@ impl Resource for Receipt {
     const KEYS: &[&str] = &["room-actions/{}/{}/{}"];
     const LIMIT: Limit = Limit::per_tenant(
         100_000,
-        "recorded room actions",
-        "each counts for 31 days; further ones are audited only if they change something",
+        "receipts of room actions",
+        "each lasts 31 days, and an action without one still applies",
     );
     /// The room, and the hash of the action's ID.
     type Id = (RoomName, String);
@@ -122,15 +125,15 @@ impl Actions {
     pub async fn record(&self, action: &RoomAction) -> Result<bool, Error> {
         let room = &parse::room("action", &action.tenant, &action.room).map_err(invalid)?;
         let id = (room.clone(), hashed(&action.id));
-        if self.receipts.read().await?.get(&id).is_some() {
-            return Ok(true);
+        if let Some(receipt) = self.receipts.read().await?.get(&id) {
+            return Ok(!receipt.is_void);
         }
         let checked = self.check(room, action.clone()).await?;
         let (author, at_ms) = (author(&checked)?, checked.action.at_ms);
         let mut needs_receipt = true;
         match &action.change {
             Some(Change::Restrict(new)) if checked.erased.contains(&new.identity) => {
-                return Ok(true);
+                return Err(Error::Refused("its identity has been erased since".into()));
             }
             Some(Change::Restrict(new)) => {
                 needs_receipt = new.permissions.is_none() || at_ms != action.at_ms
@@ -141,23 +144,24 @@ impl Actions {
             _ => {}
         }
         let recorded = self.cx.change_state(|tx| {
-            if self.receipts.get(tx, &id)?.is_some() {
-                return Ok(true);
+            if let Some(receipt) = self.receipts.get(tx, &id)? {
+                return Ok(!receipt.is_void);
             }
-            let receipt = Receipt {
-                at_ms: action.at_ms,
-            };
-            let has_receipt = needs_receipt && self.receipts.put(tx, &id, &receipt).is_ok();
-            let has_changed = match checked.is_overtaken {
-                true => None,
+            let effect = match checked.is_overtaken {
+                true => Effect::Void,
                 false => self.rooms.apply(tx, room, &checked.action)?,
             };
-            if has_receipt || has_changed == Some(true) {
+            let receipt = Receipt {
+                at_ms: action.at_ms,
+                is_void: effect == Effect::Void,
+            };
+            let has_receipt = needs_receipt && self.receipts.put(tx, &id, &receipt).is_ok();
+            if has_receipt || effect == Effect::Changed {
                 audit(tx, &author, room, &checked.action, |name| {
                     checked.shown(name).to_owned()
                 });
             }
-            Ok(has_changed.is_some())
+            Ok(!receipt.is_void)
         });
         recorded.await
     }

@@ -22,6 +22,9 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 /// Nodes that are read at once. Each holds a page of up to 1 MB.
 const CONCURRENT: usize = 64;
 
+/// Why the records of a node are missing that has served a room, and has no [`Coverage`].
+pub const GONE: &str = "it is down, or no longer a node of the backbone";
+
 /// How complete the records of one node are. Earlier losses are records of the kind `Lost`.
 #[derive(Debug, Clone)]
 pub struct Coverage {

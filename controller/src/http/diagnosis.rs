@@ -26,7 +26,10 @@ use longspan_core::diagnosis::{
     link_history::{Ends, Points},
 };
 
-use longspan_platform::{erasures::Scope, telemetry::Coverage};
+use longspan_platform::{
+    erasures::Scope,
+    telemetry::{Coverage, GONE},
+};
 
 const MINUTE_MS: u64 = 60_000;
 const WHY_WINDOW_MS: RangeInclusive<u64> = 10_000..=180 * MINUTE_MS;
@@ -102,7 +105,26 @@ pub async fn diagnose_room(
             "the room has too many records in that time; name a member or a shorter window",
         ));
     }
-    let missing = missing(&coverage, &records, &filter);
+    let mut missing = missing(&coverage, &records, &filter);
+    let services = app.services()?;
+    let served = services.classes.nodes(&room, filter.from_ms, to_ms).await;
+    // A room must be diagnosed also while the database is down.
+    let mut served = served.unwrap_or_else(|why| {
+        missing.push(MissingRecords {
+            node: "(history)".into(),
+            reason: why.to_string(),
+        });
+        BTreeSet::new()
+    });
+    served.extend(records.iter().filter_map(|(_, it)| match &it.body {
+        Some(Body::Traffic(sent)) => Some(sent.to.clone()),
+        _ => None,
+    }));
+    served.retain(|node| coverage.iter().all(|it| *it.node.id != **node));
+    missing.extend(served.into_iter().map(|node| MissingRecords {
+        node,
+        reason: GONE.into(),
+    }));
     let diagnose = move || diagnose(&records, filter.from_ms..to_ms, query.member.as_deref());
     let diagnosis = tokio::task::spawn_blocking(diagnose)
         .await

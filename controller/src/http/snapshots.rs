@@ -7,25 +7,33 @@ use axum::{
     middleware::Next,
     response::Response,
 };
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
 use longspan_core::state::query;
 use longspan_platform::{Error, backbone::Backbone};
 use longspan_proto::control::{Confirm, query::Request as Query};
 use tokio::{
     sync::Mutex,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 /// A relay that takes longer gets the change after the response.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the state is asked whether it has sent the change.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The least time between two confirmations, so that the number of requests cannot fill a relay's queue.
+const SPACING: Duration = Duration::from_millis(20);
 
-/// Concurrent requests share one confirmation, so that their number cannot fill a relay's queue.
+/// When the relays were asked, and the wait for their answers.
+type Confirmation = (Instant, Shared<BoxFuture<'static, ()>>);
+
+/// Concurrent requests share a confirmation. None waits for the answers to an earlier one.
 #[derive(Clone)]
 pub struct Confirmations {
     backbone: Backbone,
-    /// When the last one began.
-    last: Arc<Mutex<Option<Instant>>>,
+    last: Arc<Mutex<Option<Confirmation>>>,
 }
 
 impl Confirmations {
@@ -38,16 +46,11 @@ impl Confirmations {
 
     /// Waits for the relays if there have been more changes than `before`.
     async fn wait(&self, before: u64) -> Result<(), Error> {
-        let (backbone, changed) = (&self.backbone, Instant::now());
-        if backbone.inspect(query::snapshot_changes).await? == before {
-            return Ok(());
-        }
-        let mut last = self.last.lock().await;
-        if *last > Some(changed) {
-            return Ok(());
-        }
-        let began = Instant::now();
+        let backbone = self.backbone.clone();
         let changes = backbone.inspect(query::snapshot_changes).await?;
+        if changes == before {
+            return Ok(());
+        }
         let relays = loop {
             match backbone
                 .inspect(move |state| query::snapshot_holders(state, changes))
@@ -57,11 +60,20 @@ impl Confirmations {
                 None => sleep(POLL_INTERVAL).await,
             }
         };
-        // Set first, so that a silent relay is not asked again by each request that has waited meanwhile.
-        *last = Some(began);
-        backbone
-            .broadcast(relays, Query::Confirm(Confirm::default()))
-            .await;
+        let sent = Instant::now();
+        let mut last = self.last.lock().await;
+        let answers = match &*last {
+            Some((asked, answers)) if *asked > sent => answers.clone(),
+            earlier => {
+                sleep_until(earlier.as_ref().map_or(sent, |(asked, _)| *asked + SPACING)).await;
+                let request = Query::Confirm(Confirm::default());
+                let answers = async move { drop(backbone.broadcast(relays, request).await) };
+                let (_, answers) = last.insert((Instant::now(), answers.boxed().shared()));
+                answers.clone()
+            }
+        };
+        drop(last);
+        answers.await;
         Ok(())
     }
 }

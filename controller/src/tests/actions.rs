@@ -156,6 +156,27 @@ async fn an_action_counts_once_and_invalid_ones_block_nothing() {
 }
 
 #[tokio::test]
+async fn a_room_remembers_only_its_newest_lifted_restrictions() {
+    let (controller, at_ms) = (Running::embedded().await, unix_ms() - HOUR_MS);
+    controller.deliver([ban("eve", at_ms)]).await;
+    let resets = Vec::from_iter((0..1_010).map(|number| {
+        let reset = Change::Restrict(Restriction {
+            identity: format!("user-{number}-"),
+            permissions: Some(Permissions::default()),
+            ..Restriction::default()
+        });
+        action(&number.to_string(), at_ms + number, reset)
+    }));
+    for some in resets.chunks(50) {
+        controller.deliver(some).await;
+    }
+    let stored = async |text| controller.count_stored("/identities/", text).await;
+    assert_eq!(stored("user-").await, 1_000);
+    assert_eq!((stored("user-9-").await, stored("user-10-").await), (0, 1));
+    assert_eq!(controller.restricted().await[0]["identity"], "eve");
+}
+
+#[tokio::test]
 async fn a_late_end_does_not_close_a_room_that_was_created_again_while_it_was_open() {
     let controller = Running::embedded().await;
     controller.succeed("/rooms", json!({"room": "math"})).await;
@@ -163,13 +184,11 @@ async fn a_late_end_does_not_close_a_room_that_was_created_again_while_it_was_op
     eventually("a later time", async || unix_ms() > at_ms).await;
     controller.succeed("/rooms", json!({"room": "math"})).await;
     let end = action("end", at_ms, Change::End(at_ms + HOUR_MS));
-    assert!(
-        controller
-            .await_action(end)
-            .await
-            .refusal
-            .contains("is over")
-    );
+    // A relay may deliver it before the edge whose teacher waits.
+    for _ in 0..2 {
+        let refusal = controller.await_action(end.clone()).await.refusal;
+        assert!(refusal.contains("is over"), "{refusal}");
+    }
     assert_eq!(controller.get("/api/v1/rooms/math").await["closed"], false);
     assert_eq!(controller.count_stored("/audit/", "user:ms-li").await, 1);
 }

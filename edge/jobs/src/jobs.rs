@@ -38,9 +38,10 @@ const UNASSIGNED: &str = "/unassigned";
 const MAX_REPORTED: usize = 10_000;
 
 /// How long an ephemeral edge that stops waits for its jobs to move. With its users' time that fits the service's 90 s.
-// limit: time for an ephemeral edge to hand over its jobs | node: none | The edge exits with 1, and its disk must be kept
+// limit: time for an ephemeral edge to hand over its jobs and what only it knows | node: none | The edge exits with 1, and its disk must be kept
 const HAND_OVER: Duration = Duration::from_secs(50);
-/// How long it then waits to hand over the rest of what only it knows. The controller collects usage every 10 s.
+/// How long it then waits to hand over the rest of what only it knows, as far as its jobs have left that time. The
+/// controller collects usage every 10 s.
 const LAST_REPORTS: Duration = Duration::from_secs(15);
 /// The time in which an edge's load reaches the others.
 const ANNOUNCEMENT: Duration = Duration::from_secs(4);
@@ -52,6 +53,8 @@ type Start = Box<dyn Fn(Job) -> Option<BoxFuture<'static, ()>> + Send + Sync>;
 #[derive(Default)]
 pub struct Jobs {
     starts: Mutex<Vec<Start>>,
+    /// How long the [hand-over](Jobs::hand_over) has taken.
+    waited: Mutex<Duration>,
     running: Mutex<HashMap<String, Running>>,
     /// Without jobs.
     abilities: Mutex<JobStatuses>,
@@ -185,8 +188,10 @@ impl Jobs {
         } else {
             Duration::ZERO
         };
+        let began = tokio::time::Instant::now();
         self.is_unfinished
             .store(timeout(limit, moved).await.is_err(), Relaxed);
+        *self.waited.lock() = began.elapsed();
     }
 
     /// Adds something that an ephemeral edge has to hand over when its sessions have ended. `report` says whether it has.
@@ -198,7 +203,8 @@ impl Jobs {
     pub async fn send_last_reports(&self, has_controller: bool) {
         let mut reports = std::mem::take(&mut *self.last_reports.lock());
         reports.retain(|_| self.is_ephemeral.load(Relaxed));
-        let limit = LAST_REPORTS * u32::from(has_controller && !self.is_unfinished());
+        let left = LAST_REPORTS.min(HAND_OVER.saturating_sub(*self.waited.lock()));
+        let limit = left * u32::from(has_controller && !self.is_unfinished());
         let mut sent = Vec::new();
         for (what, report) in reports {
             sent.push(timeout(limit, report).map(move |result| (what, result == Ok(true))));

@@ -19,7 +19,7 @@ use std::{
 
 use longspan_clock::unix_ms;
 use longspan_proto::{
-    control::{Erasure, RoomEvent},
+    control::{Erasure, RoomEvent, answer::Reply, query::Request},
     ids::{RoomName, SessionId},
 };
 use longspan_roomlog::journal::Reporter;
@@ -84,6 +84,8 @@ impl Events {
         }
         let saving = events.clone().keep_saving(rooms.clone());
         rooms.tasks.spawn(essential("stored events", saving));
+        let answers = essential("event queries", events.clone().answer(rooms.clone()));
+        (rooms.tasks).spawn(rooms.stop.clone().run_until_cancelled_owned(answers));
         let observer = events.clone();
         rooms.observe(Box::new(move |room, change| observer.push(room, change)));
         events
@@ -104,6 +106,26 @@ impl Events {
         self.save()
             .await
             .or_else(|why| if is_affected { Err(why) } else { Ok(()) })
+    }
+
+    /// Tells the controller whether a room's journal has all of this edge's events.
+    async fn answer(self: Arc<Self>, rooms: Arc<Rooms>) {
+        let mut queries = (rooms.node).queries_for(|it| matches!(it, Request::Reported(_)));
+        while let Some(query) = queries.recv().await {
+            let Request::Reported(asked) = query.request else {
+                continue;
+            };
+            let is_waiting = |it: &Arc<RoomEvents>| {
+                (&*it.name.tenant, &*it.name.room) == (&*asked.tenant, &*asked.room)
+                    && it.queue.lock().has_report()
+            };
+            query
+                .responder
+                .reply(match self.all().values().any(is_waiting) {
+                    true => Reply::Error("it has unreported events".into()),
+                    false => Reply::Done(Default::default()),
+                });
+        }
     }
 
     fn all(&self) -> HashMap<u64, Arc<RoomEvents>> {

@@ -125,20 +125,19 @@ impl Streams {
     }
 
     /// To be called before the edge stops. The result waits until the controller has learnt where its recorded streams have
-    /// ended. That would otherwise take them for cut off, and keep their recordings open.
-    pub fn witnessed(&self) -> impl Future<Output = ()> + use<'_> {
+    /// ended, and says whether it has. The controller would otherwise take them for cut off, and keep their recordings open.
+    pub fn witnessed(&self) -> impl Future<Output = bool> + use<'_> {
         let is_recorded = |room: Arc<Room>| room.with_control(|it| !it.recording.is_empty());
         let mut rooms = self.rooms.names();
         rooms.retain(|name| self.rooms.find(name).is_some_and(is_recorded));
         let since_ms = unix_ms().saturating_sub(WITNESS_WAIT.as_millis() as u64);
-        let is_due = move || {
-            self.node.has_controller() && self.publications.history.awaits_witness(&rooms, since_ms)
-        };
+        let is_due = move || self.publications.history.awaits_witness(&rooms, since_ms);
         async move {
             let deadline = Instant::now() + WITNESS_WAIT;
-            while is_due() && Instant::now() < deadline {
+            while is_due() && self.node.has_controller() && Instant::now() < deadline {
                 sleep(WITNESS_CHECK).await;
             }
+            !is_due()
         }
     }
 

@@ -35,7 +35,11 @@ pub async fn run(options: Residency, context: &Context) -> Outcome {
         &format!("/rooms/{}/residency", escape(&options.room)),
         &query,
     );
-    printable::get(context, &path, options.watch, show).await
+    if options.watch.watch {
+        return printable::get(context, &path, options.watch, show).await;
+    }
+    let audit = context.api()?.get(&path).await?;
+    printable::show_whole(context.format, audit, &["missing"], show)
 }
 
 fn show(audit: ResidencyAudit) -> String {

@@ -235,7 +235,7 @@ async fn the_scope_all_takes_a_running_class_out_of_a_country_and_the_audit_show
     process::signal(relay, "STOP");
     let (code, told, errors) = backbone.run(&["audit", "residency", "exam"]);
     process::signal(relay, "CONT");
-    assert_eq!(code, 0, "{errors}");
+    assert!(code == 5 && errors.contains("hk-relay-1"), "{errors}");
     assert!(told.contains("no record shows a violation"), "{told}");
     let is_named =
         |line: &str| line.starts_with("hk-relay-1") && line.contains("could not be read");

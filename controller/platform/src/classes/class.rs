@@ -1,5 +1,7 @@
 //! A class and its attendance as they are stored. Pure. Times are Unix ms.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use longspan_api::{self as api, AttendanceState, ClassUsage};
 use longspan_proto::ids::{Room, RoomName, Tenant};
 use longspan_store::{
@@ -12,7 +14,7 @@ use crate::secrets::hashed;
 
 /// What the IDs of classes begin with.
 pub const PREFIX: &str = "cls-";
-/// The label of the classes that are running, or wait for their usage.
+/// The label of the classes that are running, or wait for their usage or for a node.
 pub const LIVE: &str = "live";
 
 /// Ten days of 5,000 classes.
@@ -72,9 +74,37 @@ pub struct End {
     pub is_complete: bool,
     /// Its traffic.
     pub usage: Option<ClassUsage>,
-    /// Its usage is final.
+    /// Its usage is measured, and it waits for no node.
     pub is_settled: bool,
+    /// The edges and relays that have served it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub nodes: BTreeSet<String>,
+    /// Those of them whose part of the attendance may be missing.
+    #[serde(default, skip_serializing_if = "Absences::is_empty")]
+    pub unreported: Absences,
+    /// Those whose part of the usage is missing.
+    #[serde(default, skip_serializing_if = "Absences::is_empty")]
+    pub unmeasured: Absences,
 }
+
+/// Why a node's part is missing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Absence {
+    /// Only this one can still change.
+    Awaited,
+    /// It is no longer a node.
+    Removed,
+    /// It was awaited for too long.
+    Expired,
+    /// It has lost telemetry.
+    Lost,
+    /// Its events came after the end of the class.
+    Late,
+}
+
+/// By node.
+pub type Absences = BTreeMap<String, Absence>;
 
 impl Class {
     /// Its room.
@@ -111,7 +141,9 @@ impl Class {
             attendance: match end {
                 None => AttendanceState::Live,
                 Some(_) if self.is_confined => AttendanceState::Confined,
-                Some(end) if end.is_complete => AttendanceState::Complete,
+                Some(end) if end.is_complete && end.unreported.is_empty() => {
+                    AttendanceState::Complete
+                }
                 Some(_) => AttendanceState::Incomplete,
             },
         }

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::{
     Classes,
-    class::{Attendance, Class, End, Visitor, class_id},
+    class::{Absence, Attendance, Class, End, Visitor, class_id},
     register::{self, Register},
 };
 use crate::{Error, events::RoomLogs, metering::split_within};
@@ -65,13 +65,13 @@ impl Classes {
     pub(crate) async fn run(&self, logs: &RoomLogs) {
         tokio::join!(
             self.apply_retention(),
-            self.add_usage(),
+            self.settle(logs),
             self.end_lost(logs)
         );
     }
 
     /// The [`registers`] of a journal, without what its group has still to erase.
-    async fn registers(
+    pub(super) async fn registers(
         &self,
         logs: &RoomLogs,
         group: GroupId,
@@ -196,6 +196,13 @@ impl Classes {
         let (id, mut lists) = (class_id(&class.name(), class.started_ms), Vec::new());
         if let Some(end) = register.end.take() {
             let (is_complete, ended_ms) = (register.is_complete, end.at_ms.max(class.started_ms));
+            let presence = self.cx.backbone.inspect(query::presence).await?;
+            let nodes = register.edges.keys().cloned().collect();
+            // An edge that is neither lost nor a node any more has left in order.
+            let unreported = (register.edges.keys())
+                .filter(|edge| register.lost.contains(*edge) || presence.get(*edge) == Some(&false))
+                .map(|edge| (edge.clone(), Absence::Awaited))
+                .collect();
             let visitors = register.visitors(ended_ms);
             let stored = visitors.iter().filter(|_| !class.is_confined).cloned();
             for (number, list) in split_within(stored, LIST_BYTES).into_iter().enumerate() {
@@ -217,6 +224,8 @@ impl Classes {
                 participant_ms: visitors.iter().map(|Visitor(.., total_ms)| total_ms).sum(),
                 lists: lists.len(),
                 is_complete,
+                nodes,
+                unreported,
                 ..End::default()
             });
         }

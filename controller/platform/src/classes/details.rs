@@ -4,7 +4,7 @@ use longspan_api as api;
 use longspan_proto::ids::Tenant;
 use longspan_store::archive::Query;
 
-use super::class::Visitor;
+use super::{absence, class::Visitor};
 use crate::{Error, Services};
 
 impl Services {
@@ -22,6 +22,7 @@ impl Services {
             to_ms: class.end.as_ref().map(|end| end.at_ms),
             ..Query::of(None, Some(&class.name()))
         };
+        let end = class.end.clone().unwrap_or_default();
         Ok(api::ClassDetails {
             class: class.view(&self.classes.retention().await?),
             recordings: self
@@ -29,7 +30,10 @@ impl Services {
                 .list(during, None, RECORDINGS)
                 .await?
                 .recordings,
-            usage: class.end.as_ref().and_then(|end| end.usage.clone()),
+            missing_attendance: absence::view(&end.unreported),
+            missing_usage: absence::view(&end.unmeasured),
+            usage: end.usage,
+            nodes: end.nodes.into_iter().collect(),
         })
     }
 
@@ -47,6 +51,10 @@ impl Services {
             _ => self.classes.journal_attendance(&self.logs, &class).await?,
         };
         let participants = visitors.into_iter().map(Visitor::view).collect();
-        Ok(api::Attendance { participants })
+        let missing = class.end.as_ref().map(|end| absence::view(&end.unreported));
+        Ok(api::Attendance {
+            participants,
+            missing: missing.unwrap_or_default(),
+        })
     }
 }

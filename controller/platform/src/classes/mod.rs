@@ -1,15 +1,18 @@
 //! Classes: each use of a room, with its attendance and usage. They are [history](longspan_store::archive).
 //!
 //! * `class`: what is stored; `register`: adds up attendance.
-//! * `collect`: makes classes of the journals' events; `usage`: adds their traffic; `details`: answers requests.
+//! * `collect`: makes classes of the journals' events; `details`: answers requests.
+//! * `settle`: waits for the nodes that have served a class; `absence`: which are missing; `usage`: adds their traffic.
 
+mod absence;
 pub mod class;
 mod collect;
 mod details;
 mod register;
+mod settle;
 mod usage;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, Page};
 use longspan_proto::ids::Tenant;
@@ -91,6 +94,25 @@ impl Classes {
             .map(|(_, class)| class.view(&retention))
             .collect();
         Ok(api::Classes { classes, next })
+    }
+
+    /// The nodes that have served a room's finished classes of this time.
+    pub async fn nodes(
+        &self,
+        room: &longspan_proto::ids::RoomName,
+        from_ms: u64,
+        to_ms: u64,
+    ) -> Result<BTreeSet<String>, Error> {
+        /// More than a room has in the time for which nodes keep their telemetry.
+        const CLASSES: usize = 1_000;
+        let during = Query {
+            from_ms: Some(from_ms),
+            to_ms: Some(to_ms),
+            ..Query::of(None, Some(room))
+        };
+        let found = self.all.list(during, CLASSES, |_| true).await?;
+        let ends = found.iter().filter_map(|(_, class)| class.end.as_ref());
+        Ok(ends.flat_map(|end| &end.nodes).cloned().collect())
     }
 
     /// Calls `visit` with each identity in the stored attendance of a scope.
@@ -226,7 +248,7 @@ impl Classes {
         Ok(classes.and(attendance)?)
     }
 
-    /// The classes that are running or wait for their usage, the oldest first.
+    /// The classes that are running or wait for nodes, the oldest first.
     async fn live(&self) -> Result<Vec<Arc<Class>>, Error> {
         Ok(self
             .all

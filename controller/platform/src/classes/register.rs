@@ -1,6 +1,6 @@
 //! Adds up the attendance of one class from its events. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::control::{Attendee, RoomEvent};
 
@@ -18,6 +18,10 @@ pub(super) struct Register {
     pub is_complete: bool,
     /// The event that ends it.
     pub end: Option<RoomEvent>,
+    /// The edges in its events, each with the time of its earliest one.
+    pub edges: BTreeMap<String, u64>,
+    /// Those that fell silent while they had participants or streams.
+    pub lost: BTreeSet<String>,
     last_seq: u64,
     erased: Vec<String>,
     /// Each with the time of its join, while it is present.
@@ -43,6 +47,13 @@ pub(super) fn add(registers: &mut Vec<Register>, event: RoomEvent) {
         return;
     };
     register.is_complete &= std::mem::replace(&mut register.last_seq, event.seq) + 1 == event.seq;
+    if !event.edge.is_empty() {
+        let first_ms = register.edges.entry(event.edge.clone()).or_insert(u64::MAX);
+        *first_ms = event.at_ms.min(*first_ms);
+        if event.reason == "edge_lost" {
+            register.lost.insert(event.edge.clone());
+        }
+    }
     if is_about_room {
         register.end = event.ends.then_some(event);
     } else if event.stream.is_empty() && event.identity != ERASED {

@@ -1,49 +1,24 @@
 //! Adds their traffic to the classes that have ended, from the nodes' telemetry.
 
-use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    sync::Arc,
+};
 
-use longspan_api::ClassUsage;
-use longspan_clock::unix_ms;
 use longspan_core::state::query;
-use longspan_store::BULK;
 use longspan_telemetry::{Filter, INTERVAL, Kind, usage};
-use tokio::time::sleep;
 
-use super::{Classes, class::Class};
+use super::{
+    Classes,
+    absence::{Share, awaited},
+    class::Class,
+};
 use crate::{Error, metering::Amounts};
 
-const ROUND: Duration = Duration::from_secs(5);
 const INTERVAL_MS: u64 = INTERVAL.as_millis() as u64;
-/// Nodes have written the last row of a class this long after its end, in ms.
-const WRITTEN_MS: u64 = 2 * INTERVAL_MS + 2_000;
-/// If a node's rows were missing, all are read once more this long after the end.
-const RETRY_MS: u64 = 15 * 60_000;
 
 impl Classes {
-    /// Runs while this controller leads.
-    pub(super) async fn add_usage(&self) {
-        loop {
-            sleep(ROUND).await;
-            let (mut due, now_ms) = (self.live().await.unwrap_or_default(), unix_ms());
-            due.retain(|class| {
-                class.end.as_ref().is_some_and(|end| {
-                    let wait_ms = if end.usage.is_some() {
-                        RETRY_MS
-                    } else {
-                        WRITTEN_MS
-                    };
-                    now_ms.abs_diff(end.at_ms) >= wait_ms
-                })
-            });
-            for classes in due.chunks(2 * BULK) {
-                if let Err(why) = self.measure(classes).await {
-                    tracing::debug!(%why, "cannot store the usage of classes");
-                    break;
-                }
-            }
-        }
-    }
-
     /// The times of a class's rows. One that also covers the room's next class counts there.
     fn period(&self, class: &Class) -> Result<RangeInclusive<u64>, Error> {
         let all = self.all.view()?;
@@ -57,7 +32,8 @@ impl Classes {
         Ok(class.began_ms() + 1..=later.fold(ended_ms + INTERVAL_MS, u64::min))
     }
 
-    async fn measure(&self, classes: &[Arc<Class>]) -> Result<(), Error> {
+    /// Reads all nodes for a class without usage, and otherwise those that it awaits.
+    pub(super) async fn measure(&self, classes: &[Arc<Class>]) -> Result<(), Error> {
         let periods: Vec<_> = classes
             .iter()
             .map(|class| self.period(class))
@@ -85,49 +61,46 @@ impl Classes {
             only_room_traffic: true,
             ..Filter::default()
         };
-        let (backbone, mut sums) = (&self.cx.backbone, vec![Amounts::default(); classes.len()]);
-        let (prices, mut has_lost) = (backbone.inspect(query::router_overrides).await?, false);
-        let gathered = backbone.gather_records(&filter, |node, record| {
+        let backbone = &self.cx.backbone;
+        let ends = classes.iter().filter_map(|class| class.end.as_ref());
+        let is_new = ends.clone().any(|end| end.usage.is_none());
+        let wanted = BTreeSet::from_iter(ends.flat_map(|end| awaited(&end.unmeasured)).cloned());
+        let nodes = backbone.inspect(query::view_nodes).await?.into_iter();
+        let nodes = nodes.map(|node| node.info);
+        let nodes = nodes.filter(|node| is_new || wanted.contains(&*node.id));
+        let prices = backbone.inspect(query::router_overrides).await?;
+        let mut shares = Vec::from_iter(classes.iter().map(|_| BTreeMap::<_, Share>::new()));
+        let mut lossy = BTreeSet::new();
+        let gathered = backbone.gather_records_of(nodes.collect(), &filter, |node, record| {
             let Some(row) = usage::row(&record) else {
-                return has_lost = true;
+                lossy.insert(node.clone());
+                return;
             };
             let own = by_room
                 .get(&(record.tenant, record.room))
                 .into_iter()
                 .flatten();
             for at in own.filter(|at| periods[**at].contains(&record.at_ms)) {
-                sums[*at].add(Amounts::priced(node, &row, &prices));
+                let share = shares[*at].entry(node.to_string()).or_default();
+                share.amounts.add(Amounts::priced(node, &row, &prices));
+                if !row.to.is_empty() {
+                    share.receivers.insert(row.to.clone());
+                }
             }
         });
-        let coverage = gathered.await?;
-        let is_complete = !has_lost
-            && (coverage.iter()).all(|node| {
-                node.error.is_none() && node.losing_since_ms.is_none() && node.damaged == 0
+        let coverage = gathered.await;
+        let ids = Vec::from_iter(classes.iter().map(|class| class.id()));
+        let measured = self.update(&ids, |at, end| {
+            let read = coverage.iter().filter(|it| it.error.is_none());
+            let answers = read.map(|it| {
+                let is_whole = !lossy.contains(&it.node.id)
+                    && it.losing_since_ms.is_none()
+                    && it.damaged == 0
+                    && it.oldest_ms <= Some(*periods[at].end());
+                (it.node.id.to_string(), is_whole)
             });
-        let stored = self.cx.change(|tx| {
-            for (id, sum) in classes.iter().map(|class| class.id()).zip(&sums) {
-                let Some(mut class) = self.all.get(tx, &id)? else {
-                    continue;
-                };
-                let Some(end) = &mut class.end else { continue };
-                end.is_settled = is_complete || end.usage.is_some();
-                // Another node may be missing the second time.
-                let earlier = end.usage.take().filter(|earlier| {
-                    !is_complete
-                        && earlier.user_bytes + earlier.backbone_bytes
-                            > sum.user_bytes + sum.backbone_bytes
-                });
-                end.usage = earlier.or(Some(ClassUsage {
-                    user_bytes: sum.user_bytes,
-                    backbone_bytes: sum.backbone_bytes,
-                    fec_bytes: sum.fec_bytes,
-                    cost: sum.cost as f64 / 1e9,
-                    is_complete,
-                }));
-                self.all.save(tx, &id, &class)?;
-            }
-            Ok(())
+            end.add_usage(&shares[at], &answers.collect());
         });
-        stored.await
+        measured.await
     }
 }

@@ -222,7 +222,10 @@ impl RoomLogs {
                     .into_iter()
                     .map(|stored| attendee(stored, unix_ms()))
                     .collect();
-                return Ok(api::Attendance { participants });
+                return Ok(api::Attendance {
+                    participants,
+                    missing: Vec::new(),
+                });
             } else if Instant::now() >= deadline {
                 return Err(Error::Unavailable(format!(
                     "room {room} has ended, but an edge has not reported its participants' leaves; retry in 10 s"

@@ -216,5 +216,6 @@ impl Metering {
 
 /// Why the leader gets no usage from a node.
 fn why_uncollected(node: &api::Node) -> Option<&'static str> {
-    (!node.up).then_some("it is down; its last usage is counted when it returns")
+    (!node.up && node.revoked.is_none())
+        .then_some("it is down; its last usage is counted when it returns")
 }

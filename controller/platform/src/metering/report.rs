@@ -21,6 +21,9 @@ use longspan_core::state::query;
 /// Reports that are computed at once; further ones wait. Each may hold a month's totals in memory.
 static REPORTS: Semaphore = Semaphore::const_new(2);
 
+/// A node that goes down may still have the usage of this time before, in ms.
+const UNCOLLECTED_MS: u64 = 60_000;
+
 impl Metering {
     /// The usage of one tenant or of all. By default the period is from the start of the month until now. A tenant that
     /// asks for its own (`is_own`) gets nothing from before its creation, which may be a predecessor's.
@@ -58,8 +61,11 @@ impl Metering {
         };
         let totals = self.old_days.totals(&self.ledger, own, now_ms).await?;
         let elapsed_ms = period.end.min(now_ms).saturating_sub(period.start);
-        let mut nodes = self.cx.backbone.inspect(query::view_nodes).await?;
-        nodes.retain(|_| period.end + usage::MAX_AGE_MS > now_ms);
+        let mut nodes = self.cx.backbone.inspect(query::view_members).await?;
+        nodes.retain(|node| {
+            period.end + usage::MAX_AGE_MS > now_ms
+                && node.down_ms < Some(period.end + UNCOLLECTED_MS)
+        });
         let incomplete = nodes.iter().filter_map(|node| {
             Some(IncompleteNode {
                 node: node.info.id.to_string(),
@@ -110,6 +116,19 @@ impl Metering {
             let is_losing = it.losing_since_ms.is_some_and(|since| since < period.end);
             let reason = it.error.or((is_losing || it.damaged > 0).then(lost));
             incomplete.extend(reason.map(|reason| (it.node.id.to_string(), reason)));
+        }
+        for node in self.cx.backbone.inspect(query::view_members).await? {
+            if why_uncollected(&node).is_some()
+                && node
+                    .info
+                    .tenant_edge
+                    .is_none_or(|it| tenant.is_none_or(|own| **own == *it.tenant))
+            {
+                let reason = || "it is down".to_owned();
+                incomplete
+                    .entry(node.info.id.to_string())
+                    .or_insert_with(reason);
+            }
         }
         let mut sizes = (self.recordings)
             .sizes(Some(&Vec::from_iter(rooms.keys().cloned())))

@@ -42,6 +42,9 @@ pub async fn audit(
         })
         .await?;
     add_stored(services, room, window, &mut trail).await?;
+    for node in services.classes.nodes(room, window.from_ms, now_ms).await? {
+        trail.add_node(&node);
+    }
     // Each node has one of these for every interval, so they are read only from the room's first data on.
     if let Some(active) = trail.active() {
         let of_nodes = Filter {

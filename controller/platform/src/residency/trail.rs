@@ -8,7 +8,7 @@ use longspan_api::{
 use longspan_proto::ids::RoomName;
 use longspan_telemetry::{Body, INTERVAL, Row};
 
-use crate::telemetry::Coverage;
+use crate::telemetry::{Coverage, GONE};
 
 /// A node's newest record may be this old: an interval, and another one for writing it and for clocks that differ.
 pub const SLACK_MS: u64 = 2 * INTERVAL.as_millis() as u64;
@@ -155,6 +155,11 @@ impl Trail {
         known.and_modify(|it| *it = it.join(span)).or_insert(span);
     }
 
+    /// Adds a node that has served the room, so that its records count as missing if they cannot be read.
+    pub fn add_node(&mut self, node: &str) {
+        self.history(node);
+    }
+
     fn history(&mut self, node: &str) -> &mut History {
         self.nodes.entry(node.to_owned()).or_default()
     }
@@ -189,11 +194,7 @@ impl Trail {
         }
         for history in self.nodes.values_mut().filter(|it| it.countries.is_empty()) {
             history.countries.insert(String::new());
-            history.add_gap(
-                window.from_ms,
-                window.to_ms,
-                "it is no longer a node of the backbone",
-            );
+            history.add_gap(window.from_ms, window.to_ms, GONE);
         }
         let edges = known.iter().filter(|it| it.node.role == Role::Edge);
         let places = self.places(

@@ -20,7 +20,7 @@ use longspan_proto::{
 use longspan_store::{Author, BULK, Collection, Resource, Transaction};
 use tokio::time::sleep;
 
-pub(crate) use self::moderation::audit;
+pub(crate) use self::moderation::{Effect, audit};
 use crate::{Error, context::Context};
 
 /// A room's metadata, in bytes.

@@ -25,8 +25,21 @@ use crate::{Error, secrets::hashed};
 // limit: restricted identities per room | room | A further one is refused
 const MAX_RESTRICTIONS_PER_ROOM: usize = 5_000;
 
+// limit: lifted restrictions that are remembered | room | The oldest is forgotten
+const MAX_LIFTED: usize = 1_000;
+
 /// Stopped streams per room.
 const MAX_STOPPED: usize = 256;
+
+/// What an action does to a room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Changed,
+    /// The room is already as the action wants it.
+    Unchanged,
+    /// Its class is over.
+    Void,
+}
 
 /// Adds an action's audit record. `shown` gives the name under which an identity or a stream appears.
 pub(crate) fn audit(
@@ -136,13 +149,13 @@ impl Rooms {
         Ok(state)
     }
 
-    /// Plans what an action changes. Returns whether that is anything; `None`: its class is over.
+    /// Plans what an action changes.
     pub(crate) fn apply(
         &self,
         tx: &mut Transaction,
         room: &RoomName,
         action: &RoomAction,
-    ) -> Result<Option<bool>, Error> {
+    ) -> Result<Effect, Error> {
         let identity = match &action.change {
             Some(Change::Restrict(new)) => Some(new.identity.as_str()),
             _ => None,
@@ -150,9 +163,9 @@ impl Rooms {
         let before = self.state(tx, room, identity)?;
         let mut state = before.clone();
         if !longspan_room::apply(&mut state, action) {
-            return Ok(None);
+            return Ok(Effect::Void);
         } else if state == before {
-            return Ok(Some(false));
+            return Ok(Effect::Unchanged);
         } else if let Some(identity) = identity {
             let is_new = before.restrictions.is_empty() && !state.restrictions.is_empty();
             if is_new
@@ -162,8 +175,11 @@ impl Rooms {
                     "the limit of {MAX_RESTRICTIONS_PER_ROOM} restricted identities per room is reached"
                 )));
             }
+            if before.restrictions.is_empty() && before.lifted.is_empty() {
+                self.forget_lifted(tx, room)?;
+            }
             self.store_restriction(tx, room, restriction::take(&mut state, identity))?;
-            return Ok(Some(true));
+            return Ok(Effect::Changed);
         }
         if state.stopped.len() > MAX_STOPPED {
             state
@@ -175,7 +191,7 @@ impl Rooms {
             return Err(Error::Refused(why));
         }
         self.update(tx, room, |control| control.set_state(state))?;
-        Ok(Some(true))
+        Ok(Effect::Changed)
     }
 
     fn count_restricted(
@@ -195,6 +211,20 @@ impl Rooms {
         })
     }
 
+    /// Makes room for another identity, so that no moderator can fill the store.
+    fn forget_lifted(&self, tx: &mut Transaction, room: &RoomName) -> Result<(), Error> {
+        let mut lifted: Vec<_> = (self.restrictions.scan(tx)?.find(&room.to_string()))
+            .filter(|(_, it)| it.is_over())
+            .map(|(id, it)| (it.decisions.iter().map(|it| it.at_ms).max(), id.clone()))
+            .collect();
+        lifted.sort_unstable();
+        let excess = (lifted.len() + 1).saturating_sub(MAX_LIFTED).min(BULK / 2);
+        for (_, id) in &lifted[..excess] {
+            self.restrictions.delete(tx, id)?;
+        }
+        Ok(())
+    }
+
     fn store_restriction(
         &self,
         tx: &mut Transaction,
@@ -202,9 +232,11 @@ impl Rooms {
         new: control::Restriction,
     ) -> Result<(), Error> {
         let id = (room.clone(), hashed(&new.identity));
-        Ok(match is_in_effect(&new) {
-            true => self.restrictions.put(tx, &id, &new.into()),
-            false => self.restrictions.put_beyond_limit(tx, &id, &new.into()),
+        // No limit keeps a restriction from being lifted.
+        let is_lifted = !is_in_effect(&new) && self.restrictions.get(tx, &id)?.is_some();
+        Ok(match is_lifted {
+            true => self.restrictions.put_beyond_limit(tx, &id, &new.into()),
+            false => self.restrictions.put(tx, &id, &new.into()),
         }?)
     }
 

@@ -114,6 +114,7 @@ impl Outgoing {
                 Request::Confirm(only!(Confirm { tenant, room, revision, control } of it))
             }
             Request::Participants(it) if it.tenant == *tenant => Request::Participants(it),
+            Request::Reported(it) if it.tenant == *tenant => Request::Reported(it),
             Request::Usage(it) => Request::Usage(UsageQuery {
                 elsewhere: it.elsewhere.map(|it| usage(tenant, it)),
             }),

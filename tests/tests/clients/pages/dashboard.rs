@@ -156,7 +156,8 @@ async fn a_drain_that_stops_a_class_needs_the_box_that_forces_it() {
     .await;
     let (url, token) = address(&backbone);
     let mut page = Page::open(&format!("{url}#token={token}")).await;
-    click(&mut page, "#tab-nodes").await;
+    // The script gives the tabs their texts, and they do nothing before that.
+    click(&mut page, "#tab-nodes:not(:empty)").await;
     click(&mut page, "#panel-nodes [data-select='node/hk-relay-1']").await;
     click(&mut page, "#details [data-do=drain]").await;
     let shows = |part: &str| {

@@ -82,6 +82,75 @@ async fn identities(api: &Api, class: &Value) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_class_is_complete_when_its_edges_have_confirmed_and_never_after_a_removal() {
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg,jp-tokyo"]);
+    let admin = Api::admin(&backbone);
+    let school = School::create(&admin, "north").await;
+    let (api, rooms) = (&school.api, [("math", "sg"), ("art", "jp-tokyo")]);
+    let (mut sockets, mut paths) = (Vec::new(), Vec::new());
+    for (room, region) in rooms {
+        for (region, student) in [("hk", "anna"), (region, "bob")] {
+            let (edge, token) = (backbone.region(region).http, school.student(room, student));
+            let join = async || Socket::join(&edge, room, &token).await.ok();
+            sockets.push(eventually("a join", join).await);
+        }
+        sockets.pop();
+        eventually("bob has left", async || {
+            let attendance = api.get(&format!("/rooms/{room}/attendance")).await;
+            attendance["participants"][1]["last_left_ms"].is_u64()
+        })
+        .await;
+    }
+    let paused = ["sg-edge-1", "jp-tokyo-edge-1"].map(|edge| backbone.child(edge));
+    paused.iter().for_each(|edge| signal(*edge, "STOP"));
+    eventually("both edges are down", async || {
+        let nodes = admin.get("/nodes").await;
+        items(&nodes)
+            .iter()
+            .filter(|it| it["state"] == "down")
+            .count()
+            == 2
+    })
+    .await;
+    assert_eq!(items(&admin.get("/usage").await["incomplete"]).len(), 2);
+    for (room, region) in rooms {
+        api.post(&format!("/rooms/{room}/end"), json!({})).await;
+        let class = ended(api, room, 1).await.remove(0);
+        assert_eq!(class["attendance"], "incomplete");
+        let (code, shown, errors) = backbone.run(&["class", "attendance", text(&class["id"])]);
+        assert!(code == 5 && shown.contains("bob"), "{shown}{errors}");
+        assert!(
+            errors.ends_with(&format!("the part of {region}-edge-1\n")),
+            "{errors}"
+        );
+        paths.push(format!("/classes/{}", text(&class["id"])));
+    }
+    eventually("the usage names the edge", async || {
+        let details = api.get(&paths[0]).await;
+        details["missing_usage"] == details["missing_attendance"]
+    })
+    .await;
+
+    backbone.run_line("node rm jp-tokyo-edge-1 --force --reason gone");
+    signal(paused[0], "CONT");
+    eventually("the first class is complete", async || {
+        let details = api.get(&paths[0]).await;
+        details["class"]["attendance"] == "complete" && details["usage"]["is_complete"] == true
+    })
+    .await;
+    let other = api.get(&paths[1]).await;
+    let removed = json!([{"node": "jp-tokyo-edge-1", "reason": "it was removed before it confirmed its part"}]);
+    assert_eq!(
+        [&other["missing_attendance"], &other["missing_usage"]],
+        [&removed; 2]
+    );
+    assert_eq!(other["class"]["attendance"], "incomplete");
+    let (code, _, errors) = backbone.run(&["room", "why", "art", "--tenant=north"]);
+    assert!(code == 5 && errors.contains("jp-tokyo-edge-1"), "{errors}");
+    signal(paused[1], "CONT");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in_the_database() {
     let mut ca = CertificateParams::new([]).unwrap();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -210,11 +210,10 @@ async fn a_fault_is_named_to_its_tenant_and_its_records_are_exported() {
         has_marks && history["points"][0]["rtt_ms"].is_number()
     })
     .await;
-    let report = lesson
-        .backbone
-        .run_line("room why math --tenant north --member anna");
+    let why = ["room", "why", "math", "--tenant=north", "--member=anna"];
+    let (code, report, _) = lesson.backbone.run(&why);
     assert!(
-        report.contains("records are missing:\n  hk-relay-1: "),
+        code == 5 && report.contains("records are missing:\n  hk-relay-1: "),
         "{report}"
     );
 

@@ -20,7 +20,7 @@ use crate::state::{
 };
 
 /// The lifted restrictions that a room's edges get: the newest.
-const LIFTED: usize = 1_000;
+const MAX_LIFTED_SENT: usize = 1_000;
 
 impl Policies {
     pub fn quotas(&self, tenant: &Tenant) -> Quotas {
@@ -83,7 +83,7 @@ impl Policies {
         let newest_ms = |it: &control::Restriction| it.decisions.iter().map(|it| it.at_ms).max();
         lifted.retain(|it| newest_ms(it) > Some(0));
         lifted.sort_by_cached_key(|it| std::cmp::Reverse(newest_ms(it)));
-        lifted.truncate(LIFTED);
+        lifted.truncate(MAX_LIFTED_SENT);
         for all in [&mut current, &mut lifted] {
             all.sort_unstable_by(|a, b| a.identity.cmp(&b.identity));
         }

@@ -1,5 +1,7 @@
 //! Whether events of a room may still be on their way after an outage.
 
+use std::collections::BTreeMap;
+
 use longspan_proto::{ids::RoomName, wire::Role};
 
 use crate::state::{State, key::GroupId, rooms::reach::Reach};
@@ -32,4 +34,15 @@ pub fn is_just_back(state: &State, group: GroupId) -> bool {
 pub fn is_any_edge_away(state: &State) -> bool {
     let mut known = state.nodes.membership().known();
     known.any(|(_, known)| known.info.role == Role::Edge && state.nodes.is_away(&state.cx, known))
+}
+
+/// The backbone's nodes, also those that are down, and whether each has a session that has not only just begun again.
+pub fn presence(state: &State) -> BTreeMap<String, bool> {
+    let nodes = &state.nodes;
+    let all = nodes.membership().known().map(|(id, _)| id);
+    let all = all.chain(nodes.keys());
+    let is_present = |id| nodes.is_connected(id) && !nodes.is_just_back(&state.cx, id);
+    all.filter(|id| !nodes.membership().is_revoked(id))
+        .map(|id| (id.to_string(), is_present(id)))
+        .collect()
 }

@@ -1,0 +1,133 @@
+//! Completes the classes that have ended, when the nodes that have served them can answer.
+
+use std::{sync::Arc, time::Duration};
+
+use longspan_clock::unix_ms;
+use longspan_core::state::query;
+use longspan_proto::control::{JournalPage, ReportedQuery, query::Request};
+use longspan_store::BULK;
+use longspan_telemetry::INTERVAL;
+use tokio::time::sleep;
+
+use super::{
+    Classes,
+    absence::{Presence, awaited},
+    class::{Absence, Class, End},
+};
+use crate::{Error, events::RoomLogs};
+
+const ROUND: Duration = Duration::from_secs(5);
+/// Nodes have written the last row of a class this long after its end, in ms.
+const WRITTEN_MS: u64 = 2 * INTERVAL.as_millis() as u64 + 2_000;
+
+impl Classes {
+    /// Runs while this controller leads.
+    pub(super) async fn settle(&self, logs: &RoomLogs) {
+        loop {
+            sleep(ROUND).await;
+            if let Err(why) = self.settle_all(logs).await {
+                tracing::debug!(%why, "cannot complete the classes that have ended");
+            }
+        }
+    }
+
+    async fn settle_all(&self, logs: &RoomLogs) -> Result<(), Error> {
+        let presence = self.cx.backbone.inspect(query::presence).await?;
+        let is_back = |node: &&String| presence.get(*node) == Some(&true);
+        let (mut new, mut repeated, now_ms) = (Vec::new(), Vec::new(), unix_ms());
+        for class in self.live().await? {
+            let Some(end) = &class.end else { continue };
+            for edge in awaited(&end.unreported).filter(is_back) {
+                if let Err(why) = self.confirm(logs, &class, end, edge).await {
+                    tracing::debug!(%why, edge, "cannot confirm a class's attendance");
+                }
+            }
+            if end.usage.is_none() && now_ms.abs_diff(end.at_ms) >= WRITTEN_MS {
+                new.push(class);
+            } else if awaited(&end.unmeasured).any(|node| is_back(&node)) {
+                repeated.push(class);
+            }
+        }
+        for classes in new.chunks(2 * BULK).chain(repeated.chunks(2 * BULK)) {
+            self.measure(classes).await?;
+        }
+        // A node that has joined meanwhile must not be taken for removed.
+        self.finish(&self.cx.backbone.inspect(query::presence).await?)
+            .await
+    }
+
+    /// Stops waiting for an edge's part of the attendance, once the journal has numbered all its events.
+    async fn confirm(
+        &self,
+        logs: &RoomLogs,
+        class: &Class,
+        end: &End,
+        edge: &str,
+    ) -> Result<(), Error> {
+        let room = &class.name();
+        let request = Request::Reported(ReportedQuery {
+            tenant: room.tenant.to_string(),
+            room: room.room.to_string(),
+        });
+        let asked = Vec::from_iter(edge.parse().ok().map(|edge| (edge, request)));
+        if self.cx.backbone.query_edges(asked).await.0.is_empty() {
+            return Ok(());
+        }
+        let mut is_late = false;
+        for (group, reply) in logs.journals(room, JournalPage::default()).await? {
+            let status = reply.journal.and_then(|journal| journal.status);
+            if status.is_some_and(|status| status.backlog.is_some()) {
+                return Ok(());
+            }
+            let (found, _) = self.registers(logs, group, room, class.first_seq).await?;
+            is_late |= found.iter().any(|later| {
+                later.class_ms != class.started_ms
+                    && later.edges.get(edge).is_some_and(|ms| *ms < end.at_ms)
+            });
+        }
+        let confirm = |_, end: &mut End| {
+            match is_late {
+                true => end.unreported.insert(edge.into(), Absence::Late),
+                false => end.unreported.remove(edge),
+            };
+        };
+        self.update(&[class.id()], confirm).await
+    }
+
+    /// Stores what follows from removed nodes and from the time.
+    async fn finish(&self, presence: &Presence) -> Result<(), Error> {
+        let now_ms = unix_ms();
+        let changes = |class: &&Arc<Class>| {
+            let mut end = class.end.clone();
+            end.iter_mut().for_each(|end| end.settle(presence, now_ms));
+            end != class.end
+        };
+        let live = self.live().await?;
+        let ids = Vec::from_iter(live.iter().filter(changes).map(|class| class.id()));
+        for ids in ids.chunks(2 * BULK) {
+            self.update(ids, |_, end| end.settle(presence, now_ms))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Changes classes that have ended, in one transaction. `change` also gets the position of the ID.
+    pub(super) async fn update(
+        &self,
+        ids: &[String],
+        change: impl Fn(usize, &mut End) + Sync,
+    ) -> Result<(), Error> {
+        let stored = self.cx.change(|tx| {
+            for (at, id) in ids.iter().enumerate() {
+                if let Some(mut class) = self.all.get(tx, id)?
+                    && let Some(end) = &mut class.end
+                {
+                    change(at, end);
+                    self.all.save(tx, id, &class)?;
+                }
+            }
+            Ok(())
+        });
+        stored.await
+    }
+}
