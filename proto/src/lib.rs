@@ -7,6 +7,7 @@
 //! * [`allow_list`]: where nodes may connect for tenants; [`destination`]: where a stream is restreamed to.
 //! * [`backoff`]: pauses between retries.
 //! * [`directory`]: versions of the directory, and the changes between them.
+//! * [`patch`]: a large message as its difference from the one before.
 //! * [`version`]: the backbone version; [`release_0_9`]: what the previous release must be sent.
 //! * [`hash`]: hashes that are the same in every version.
 //! * [`pace`]: the intervals and timeouts that the leader sets for nodes.
@@ -31,6 +32,7 @@ pub mod join_token;
 pub mod livekit;
 pub mod own_stream;
 pub mod pace;
+pub mod patch;
 pub mod release_0_9;
 pub mod room_title;
 pub mod safeguards;

@@ -11,6 +11,7 @@ mod confinement;
 mod connection;
 mod demands;
 pub mod enrolment;
+mod patching;
 mod serve;
 mod stream_keys;
 mod user_tokens;
@@ -215,6 +216,7 @@ impl Nodes for Service {
             queue,
             unflushed: 0,
             filter: tenant.map(confinement::Outgoing::new),
+            patching: patching::Patching::default(),
             closed: Some(closed),
             refused: Some(refused),
             reading: reading.abort_handle(),
@@ -426,6 +428,7 @@ pub struct Pushes {
     unflushed: usize,
     /// Set for a tenant's edge.
     filter: Option<confinement::Outgoing>,
+    patching: patching::Patching,
     closed: Option<oneshot::Receiver<SessionEnd>>,
     refused: Option<oneshot::Receiver<Status>>,
     reading: tokio::task::AbortHandle,
@@ -482,6 +485,7 @@ impl Stream for Pushes {
                 None => Some(message),
             };
             if let Some(message) = message {
+                let message = this.patching.pass(message)?;
                 this.unflushed = unflushed + message.encoded_len();
                 return Poll::Ready(Some(Ok(message)));
             }

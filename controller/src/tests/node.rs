@@ -19,6 +19,7 @@ pub struct Node {
     pub client: NodesClient<Channel>,
     outgoing: mpsc::Sender<FromNode>,
     incoming: Streaming<ToNode>,
+    patches: longspan_proto::patch::Patches,
     pub session: i64,
     connection: u64,
     held: control::Directory,
@@ -113,6 +114,7 @@ impl Node {
             client,
             outgoing,
             incoming: response.into_inner(),
+            patches: Default::default(),
             session: 0,
             connection: 0,
             held: Default::default(),
@@ -203,7 +205,15 @@ impl Node {
     pub async fn next(&mut self) -> Result<(), Status> {
         let message = within("a message", self.incoming.message()).await?;
         let message = message.ok_or_else(|| Status::ok("the session ended"))?;
-        match message.message.expect("a message") {
+        let message = match message.message.expect("a message") {
+            ToNodeMessage::Patch(patch) => {
+                let whole = self.patches.apply(&patch, 1 << 24).unwrap();
+                <ToNode as prost::Message>::decode(whole).unwrap().message
+            }
+            whole => Some(whole),
+        };
+        match message.expect("a message") {
+            ToNodeMessage::Patch(_) => panic!("a patch in a patch"),
             ToNodeMessage::Store(_) | ToNodeMessage::Pace(_) => {}
             ToNodeMessage::Welcome(welcome) => {
                 self.session = welcome.session;

@@ -9,9 +9,11 @@ use longspan_proto::{
     LEADER_METADATA, RETRY_METADATA,
     control::{FromNode, Join, ToNode, Traced, from_node, nodes_client::NodesClient, to_node},
     ids::NodeId,
+    patch::Patches,
     wire::Role,
 };
 use longspan_tls::explain;
+use prost::Message;
 use tokio::{sync::mpsc, time::sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, transport::Channel};
@@ -157,12 +159,13 @@ async fn run(
     session.report_status(clock.now(), || status::status(shared));
     session.report_links(clock.now(), reports.borrow_and_update().clone());
     session.handle_timeout(clock.now(), is_linked);
+    let mut patches = Patches::default();
     loop {
         for message in carry_out(shared, session, &sender) {
             send(&sender, message).await?;
         }
         tokio::select! {
-            received = incoming.message() => match received? {
+            received = incoming.message() => match received?.map(|it| unpatched(&mut patches, it)).transpose()? {
                 Some(ToNode { message: Some(message) }) => session.handle(clock.now(), message, is_linked)?,
                 // A message that only newer nodes know.
                 Some(_) => {}
@@ -175,6 +178,15 @@ async fn run(
             () = shared.stop.cancelled() => return Err("this node is shutting down".into()),
         }
     }
+}
+
+fn unpatched(patches: &mut Patches, received: ToNode) -> Result<ToNode, String> {
+    let Some(to_node::Message::Patch(patch)) = &received.message else {
+        return Ok(received);
+    };
+    let whole = patches.apply(patch, MAX_MESSAGE);
+    let whole = whole.and_then(|whole| Ok(ToNode::decode(whole)?));
+    whole.map_err(|why| format!("invalid patch: {why}"))
 }
 
 /// What a Join says of this process.
@@ -307,6 +319,7 @@ fn apply(
         }
         // The session has used these.
         to_node::Message::Welcome(_)
+        | to_node::Message::Patch(_)
         | to_node::Message::Sealed(_)
         | to_node::Message::Table(_)
         | to_node::Message::Directory(_)

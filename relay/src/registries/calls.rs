@@ -2,11 +2,14 @@
 
 use std::{collections::VecDeque, ops::RangeInclusive, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use longspan_proto::{
     backoff::Backoff,
     control::{FromRegistry, ToRegistry, from_registry},
     ids::{Generation, NodeId, Room, RoomName, Tenant},
-    wire::call::{Open, Verb},
+    patch::{LARGE, Patches},
+    version::{CURRENT, Version},
+    wire::call::{MAX_CALL_MESSAGE, Open, Verb},
 };
 use parking_lot::Mutex;
 use prost::Message;
@@ -93,8 +96,9 @@ async fn register(hub: &Hub, registry: &NodeId, call: Call) {
         }
     };
     let receive = async {
+        let mut patches = Patches::default();
         while let Ok(Some(message)) = receiver.recv().await
-            && let Ok(FromRegistry { message }) = FromRegistry::decode(&*message)
+            && let Some(FromRegistry { message }) = decode(&mut patches, &message)
         {
             match message {
                 Some(from_registry::Message::Room(room)) => {
@@ -106,7 +110,7 @@ async fn register(hub: &Hub, registry: &NodeId, call: Call) {
                     }
                 }
                 // A message that only newer nodes know.
-                None => {}
+                None | Some(from_registry::Message::Patch(_)) => {}
             }
         }
     };
@@ -116,6 +120,24 @@ async fn register(hub: &Hub, registry: &NodeId, call: Call) {
     }
     hub.registries.lock().remove(registry);
     hub.handle(Input::Registry(registry.clone(), false));
+}
+
+fn decode(patches: &mut Patches, encoded: &[u8]) -> Option<FromRegistry> {
+    let received = FromRegistry::decode(encoded).ok()?;
+    let Some(from_registry::Message::Patch(patch)) = &received.message else {
+        return Some(received);
+    };
+    FromRegistry::decode(patches.apply(patch, MAX_CALL_MESSAGE).ok()?).ok()
+}
+
+/// A large message as a patch, if edges understand that.
+fn patched(shared: &Shared, patches: &mut Patches, encoded: Bytes) -> Option<Bytes> {
+    let version = || Version::from_wire(shared.directory.borrow().backbone_version);
+    if encoded.len() < LARGE || version() < CURRENT {
+        return Some(encoded);
+    }
+    let message = Some(from_registry::Message::Patch(patches.make(encoded).ok()?));
+    Some(FromRegistry { message }.encode_to_vec().into())
 }
 
 /// Serves an edge's call until it ends.
@@ -144,8 +166,10 @@ pub(super) async fn serve(shared: Arc<Shared>, call: IncomingCall) {
         edges.retain(|call, _| core.has_call(*call));
     });
     let send = async {
+        let mut patches = Patches::default();
         while let Some(message) = queued.recv().await
             && !queued.is_closed()
+            && let Some(message) = patched(&shared, &mut patches, message)
         {
             // An edge that has stopped reading must not fill this relay's memory.
             if !matches!(
