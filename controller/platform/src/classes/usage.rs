@@ -7,7 +7,7 @@ use std::{
 };
 
 use longspan_core::state::query;
-use longspan_telemetry::{Filter, INTERVAL, Kind, usage};
+use longspan_telemetry::{Filter, INTERVAL, Kind, Row, usage};
 
 use super::{
     Classes,
@@ -17,6 +17,14 @@ use super::{
 use crate::{Error, metering::Amounts};
 
 const INTERVAL_MS: u64 = INTERVAL.as_millis() as u64;
+
+/// The time by which a row counts: its end, or the end that it would have had without a pause of its node.
+fn due_ms(row: &Row) -> u64 {
+    match row.span_ms > INTERVAL_MS + INTERVAL_MS / 10 {
+        true => row.start_ms() + INTERVAL_MS,
+        false => row.at_ms,
+    }
+}
 
 impl Classes {
     /// The times of a class's rows. One that also covers the room's next class counts there.
@@ -51,11 +59,8 @@ impl Classes {
                 .map(|period| *period.start())
                 .min()
                 .unwrap_or(0),
-            to_ms: periods
-                .iter()
-                .map(|period| period.end() + 1)
-                .max()
-                .unwrap_or(0),
+            // A node that was paused writes its row when it wakes.
+            to_ms: u64::MAX,
             kinds: vec![Kind::Room, Kind::Traffic, Kind::Lost],
             rooms: by_room.keys().map(|(_, room)| room.clone()).collect(),
             only_room_traffic: true,
@@ -73,14 +78,17 @@ impl Classes {
         let mut lossy = BTreeSet::new();
         let gathered = backbone.gather_records_of(nodes.collect(), &filter, |node, record| {
             let Some(row) = usage::row(&record) else {
-                lossy.insert(node.clone());
+                if periods.iter().any(|it| record.start_ms() <= *it.end()) {
+                    lossy.insert(node.clone());
+                }
                 return;
             };
+            let due_ms = due_ms(&record);
             let own = by_room
                 .get(&(record.tenant, record.room))
                 .into_iter()
                 .flatten();
-            for at in own.filter(|at| periods[**at].contains(&record.at_ms)) {
+            for at in own.filter(|at| periods[**at].contains(&due_ms)) {
                 let share = shares[*at].entry(node.to_string()).or_default();
                 share.amounts.add(Amounts::priced(node, &row, &prices));
                 if !row.to.is_empty() {
@@ -96,7 +104,8 @@ impl Classes {
                 let is_whole = !lossy.contains(&it.node.id)
                     && it.losing_since_ms.is_none()
                     && it.damaged == 0
-                    && it.oldest_ms <= Some(*periods[at].end());
+                    && (shares[at].contains_key(&*it.node.id)
+                        || it.oldest_ms <= Some(*periods[at].end()));
                 (it.node.id.to_string(), is_whole)
             });
             end.add_usage(&shares[at], &answers.collect());

@@ -131,6 +131,8 @@ async fn a_class_is_complete_when_its_edges_have_confirmed_and_never_after_a_rem
     })
     .await;
 
+    let user_bytes = async || api.get(&paths[0]).await["usage"]["user_bytes"].as_u64();
+    let without_bob = user_bytes().await;
     backbone.run_line("node rm jp-tokyo-edge-1 --force --reason gone");
     signal(paused[0], "CONT");
     eventually("the first class is complete", async || {
@@ -138,6 +140,7 @@ async fn a_class_is_complete_when_its_edges_have_confirmed_and_never_after_a_rem
         details["class"]["attendance"] == "complete" && details["usage"]["is_complete"] == true
     })
     .await;
+    assert!(user_bytes().await > without_bob);
     let other = api.get(&paths[1]).await;
     let removed = json!([{"node": "jp-tokyo-edge-1", "reason": "it was removed before it confirmed its part"}]);
     assert_eq!(
