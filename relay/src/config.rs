@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap, fmt, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration,
 };
 
+use longspan_autonomy::directory::{Directory, NodeInfo};
 use longspan_proto::{
     ids::{BootId, Net, NodeId, Region, Zone},
     wire::Role,
@@ -11,12 +12,7 @@ use longspan_proto::{
 use longspan_topology::routes::Routes;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{
-    directory::{Directory, NodeInfo},
-    forward::CacheConfig,
-    quic::transport::Transport,
-    repair, tls,
-};
+use crate::{forward::CacheConfig, quic::transport::Transport, repair, tls};
 
 /// The configuration of a node.
 #[derive(Debug, Clone)]

@@ -15,13 +15,12 @@
 //! * [`node`]: the running node, and the handle through which an edge publishes, subscribes and calls.
 //! * [`quic`]: connections between neighbours; [`probe`]: probes beside them; `calls`: streams along a path.
 //! * [`pools`]: the limits that tenants share.
-//! * [`control`]: the session with the controllers; `rooms`: the rooms watched over it; [`channel`]: gRPC channels.
-//! * [`autonomy`]: classes without a controller; `registries`: its driver; `overlay`: what it adds to a room.
+//! * [`control`]: the session with the controllers; [`channel`]: gRPC channels.
+//! * `registries`: drives [`longspan_autonomy`], which has all that a node knows and decides about rooms.
 //! * `tickets`: lets edges into the rooms that a controller gave them; `confinement`: keeps a tenant's edge to its tenant.
 //! * `engine`: runs the forwarding core; `shared`: the state that the tasks of a node share.
 //! * [`tls`] holds the certificates.
 
-pub mod autonomy;
 mod calls;
 pub mod channel;
 mod config;
@@ -29,13 +28,11 @@ mod confinement;
 pub mod congestion;
 pub mod control;
 pub mod dialer;
-mod directory;
 mod engine;
 pub mod forward;
 mod inbox;
 pub mod neighbours;
 pub mod node;
-mod overlay;
 mod peer;
 mod peers;
 pub mod pools;
@@ -45,9 +42,10 @@ mod registries;
 pub mod repair;
 mod revocation;
 mod room_log;
-mod rooms;
 mod shared;
 pub mod tables;
+#[cfg(test)]
+mod test_nodes;
 mod tickets;
 pub mod tls;
 

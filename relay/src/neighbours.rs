@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use longspan_autonomy::directory::NodeInfo;
 use longspan_proto::{
     ids::NodeId,
     time::Time,
     wire::{LinkCondition, LinkStatus, Role},
 };
 
-use crate::{directory::NodeInfo, quic::limits};
+use crate::quic::limits;
 
 /// What carries the packets of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -234,7 +235,7 @@ mod tests {
             );
         }
     }
-    use crate::directory::tests::info;
+    use crate::test_nodes::info;
 
     fn relay(name: &str, region: &str, zone: &str) -> NodeInfo {
         NodeInfo {

@@ -9,6 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use longspan_autonomy::{
+    directory::Directory,
+    rooms::{self, Rooms},
+};
 use longspan_clock::unix_seconds;
 use longspan_proto::{
     control::{self, LinkReport},
@@ -28,7 +32,6 @@ use crate::{
         client::Client,
         queries::{IncomingQuery, Wanted},
     },
-    directory::Directory,
     engine::Engine,
     forward::Input,
     neighbours::{Protocol, attached},
@@ -38,7 +41,6 @@ use crate::{
     registries::hub::Hub,
     revocation::Revocations,
     room_log::RoomLog,
-    rooms::{self, Rooms},
     tables::DerivedRoutes,
     tickets::{Request, Tickets},
 };

@@ -9,7 +9,7 @@ use longspan_command::{
     output::{self, counted},
     table,
 };
-use longspan_relay::autonomy::AutonomyStatus;
+use longspan_relay::node::AutonomyStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -69,6 +69,7 @@ fn crates_point_only_where_the_architecture_says() {
         ("proto", vec![]),
         ("topology", vec!["proto"]),
         ("room", vec!["proto"]),
+        ("autonomy", vec!["proto", "room", "topology"]),
         ("clock", vec![]),
         ("files", vec![]),
         ("http", vec!["proto", "tls"]),
@@ -79,7 +80,9 @@ fn crates_point_only_where_the_architecture_says() {
         ("sandbox", vec![]),
         (
             "relay",
-            vec!["room", "proto", "clock", "files", "task", "tls", "topology"],
+            vec![
+                "autonomy", "room", "proto", "clock", "files", "task", "tls", "topology",
+            ],
         ),
         (
             "monitor",
@@ -243,6 +246,10 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "sim",
             vec![
+                "access",
+                "autonomy",
+                "room",
+                "roomlog",
                 "proto",
                 "api",
                 "telemetry",
@@ -303,6 +310,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "fuzz",
             vec![
+                "autonomy",
                 "proto",
                 "telemetry",
                 "relay",
@@ -379,6 +387,15 @@ const PURE: &[&str] = &[
     "proto/src",
     "topology/src",
     "room/src",
+    "autonomy/src/actions.rs",
+    "autonomy/src/attachments.rs",
+    "autonomy/src/contact.rs",
+    "autonomy/src/context.rs",
+    "autonomy/src/edge",
+    "autonomy/src/lib.rs",
+    "autonomy/src/overlay.rs",
+    "autonomy/src/registry.rs",
+    "autonomy/src/snapshot.rs",
     "lib/telemetry/src/usage.rs",
     "controller/platform/src/metering/spending.rs",
     "controller/platform/src/metering/totals.rs",
@@ -388,8 +405,6 @@ const PURE: &[&str] = &[
     "lib/telemetry/src/stalls.rs",
     "relay/monitor/src/overload/policy.rs",
     "relay/src/congestion",
-    "relay/src/autonomy",
-    "relay/src/overlay.rs",
     "relay/src/control/rotation.rs",
     "relay/src/control/session",
     "relay/src/dialer.rs",

@@ -6,12 +6,8 @@ use futures_util::future::BoxFuture;
 use longspan_access::{RECONNECT_WAIT, auth::Denied, control::check_identity};
 use longspan_api::{Applied, UnreachedEdge};
 use longspan_clock::unix_ms;
-use longspan_proto::{
-    control::RoomAction,
-    ids::{self, NodeId},
-    wire::Role,
-};
-use longspan_room::{Details, Request};
+use longspan_proto::ids;
+use longspan_room::Request;
 use tokio::time::timeout;
 
 use crate::{
@@ -48,8 +44,8 @@ impl Rooms {
             }
             room.settings(RECONNECT_WAIT).await;
             let removes = matches!(request, Request::Remove(_) | Request::Ban(..));
-            let id = self
-                .act(room, actor, request, reason)
+            let id = (self.node)
+                .moderate(room.name(), actor, request, reason)
                 .map_err(ModerationError::Unavailable)?;
             let recorded = timeout(
                 MODERATION_WAIT,
@@ -76,81 +72,18 @@ impl Rooms {
                 action: id.clone(),
                 ..Question::default()
             };
-            let (answers, mut unreached) = self.survey(room, &question).await;
-            for edge in if removes {
-                self.out_of_contact(room)
-            } else {
-                Vec::new()
-            } {
-                if answers.iter().all(|(other, _)| *other != edge)
-                    && unreached.iter().all(|it| it.edge != *edge)
-                {
-                    let reason =
+            let audience = self.node.audience(room.name(), removes);
+            let (_, mut unreached) = self.ask_all(audience.asked, room, &question).await;
+            unreached.extend(audience.out_of_contact.into_iter().map(|edge| {
+                UnreachedEdge {
+                    edge: edge.into(),
+                    reason:
                         "it learns of the change from a controller, and may admit users meanwhile"
-                            .to_owned();
-                    unreached.push(UnreachedEdge {
-                        edge: edge.into(),
-                        reason,
-                    });
+                            .to_owned(),
                 }
-            }
+            }));
             Ok(Applied { unreached })
         })
-    }
-
-    /// Returns the action's ID.
-    fn act(
-        &self,
-        room: &Room,
-        actor: &str,
-        request: Request,
-        reason: &str,
-    ) -> Result<String, String> {
-        let (name, _turn) = (room.name(), room.turn.lock());
-        let state = room.state().borrow().clone();
-        let state = state.ok_or_else(|| format!("the settings of room {name} are unknown"))?;
-        // It comes after all that this edge knows, although other edges have other clocks.
-        let last_ms = self.node.actions(name).last().map_or(0, |it| it.at_ms);
-        let last_ms = state
-            .streams
-            .iter()
-            .map(|it| it.claimed_ms)
-            .fold(last_ms, u64::max);
-        let now_ms = unix_ms().max(last_ms.saturating_add(1));
-        let id = format!("{:032x}", rand::random::<u128>());
-        self.node.act(RoomAction {
-            id: id.clone(),
-            tenant: name.tenant.to_string(),
-            room: name.room.to_string(),
-            actor: actor.to_owned(),
-            ..room.with_control(|it| {
-                longspan_room::decide(it, request, Details::new(reason, state.revision), now_ms)
-            })
-        })?;
-        Ok(id)
-    }
-
-    /// The edges that could admit a room's users, and whose relays do not get this edge's actions.
-    fn out_of_contact(&self, room: &Room) -> Vec<NodeId> {
-        let (directory, status) = (self.node.directory().borrow().clone(), self.node.autonomy());
-        let country = |id: &str| directory.nodes.get(id).map(|it| &it.country);
-        let own = country(self.node.id());
-        let is_split = status.reached_registries.is_empty()
-            || status
-                .unreached_registries
-                .iter()
-                .any(|it| country(it) == own);
-        let state = room.state().borrow().clone().unwrap_or_default();
-        let edges = directory.nodes.values().filter(|it| {
-            it.role == Role::Edge
-                && (is_split || Some(&it.country) != own)
-                && directory
-                    .tenant_edges
-                    .get(&it.id)
-                    .is_none_or(|it| it.tenant == state.tenant)
-                && (state.residency.is_empty() || state.residency.contains(&it.country))
-        });
-        edges.map(|it| it.id.clone()).collect()
     }
 
     /// Checks a call of LiveKit's server API as a controller would. Returns its room and its actor.

@@ -75,29 +75,32 @@ impl Rooms {
         room: &'a Room,
         question: &'a Question,
     ) -> BoxFuture<'a, (Answers, Vec<UnreachedEdge>)> {
-        Box::pin(async move {
-            let state = room.state().borrow().clone().unwrap_or_default();
-            let mut edges = BTreeSet::from_iter(state.edges.iter().flat_map(|it| NodeId::new(it)));
-            edges.insert(self.node.id().clone());
-            let mut asked = Vec::new();
-            for edge in &edges {
-                asked.push(timeout(TIMEOUT, self.ask(edge, room.name(), question)));
+        let edges = self.node.audience(room.name(), false).asked;
+        Box::pin(self.ask_all(edges, room, question))
+    }
+
+    pub(crate) async fn ask_all(
+        &self,
+        edges: BTreeSet<NodeId>,
+        room: &Room,
+        question: &Question,
+    ) -> (Answers, Vec<UnreachedEdge>) {
+        let mut asked = Vec::new();
+        for edge in &edges {
+            asked.push(timeout(TIMEOUT, self.ask(edge, room.name(), question)));
+        }
+        let results = join_all(asked).await;
+        let (mut answers, mut unreached) = (Vec::new(), Vec::new());
+        for (edge, result) in edges.into_iter().zip(results) {
+            match result.unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}").into())) {
+                Ok(answer) => answers.push((edge, answer)),
+                Err(why) => unreached.push(UnreachedEdge {
+                    edge: edge.into(),
+                    reason: why.to_string(),
+                }),
             }
-            let results = join_all(asked).await;
-            let (mut answers, mut unreached) = (Vec::new(), Vec::new());
-            for (edge, result) in edges.into_iter().zip(results) {
-                match result
-                    .unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}").into()))
-                {
-                    Ok(answer) => answers.push((edge, answer)),
-                    Err(why) => unreached.push(UnreachedEdge {
-                        edge: edge.into(),
-                        reason: why.to_string(),
-                    }),
-                }
-            }
-            (answers, unreached)
-        })
+        }
+        (answers, unreached)
     }
 
     async fn ask(

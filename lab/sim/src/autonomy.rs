@@ -1,13 +1,11 @@
-//! Runs each node's [`Autonomy`](longspan_relay::autonomy::Autonomy). It replaces `relay/src/registries/driver.rs`.
+//! Runs each node's [`Autonomy`](longspan_autonomy::Autonomy). It replaces `relay/src/registries/driver.rs`.
 
 use std::time::Duration;
 
+use longspan_autonomy::{Input, Now, Output};
 use longspan_core::state::{self, Granted};
 use longspan_proto::{control::ClaimReply, snapshot, time::Time};
-use longspan_relay::{
-    autonomy::{Input, Now, Output},
-    node::ClaimError,
-};
+use longspan_relay::node::ClaimError;
 
 use crate::{
     hub::{HubEvent, Requester},

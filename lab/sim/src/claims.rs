@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
+use longspan_autonomy::{self as autonomy, Claimant};
 use longspan_core::state::{self, Granted};
 use longspan_proto::{
     control::{HeldStream, Proposal},
     ids::{Generation, RoomName, Stream},
 };
-use longspan_relay::{
-    autonomy::{self, Claimant},
-    forward::Input,
-    node::FORGOTTEN_AFTER,
-};
+use longspan_relay::{forward::Input, node::FORGOTTEN_AFTER};
 
 use crate::{
     control_plane::{self, FromNode},

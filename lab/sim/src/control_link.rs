@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use longspan_autonomy::Input;
 use longspan_lab::wan::{Direction, Profile, Verdict};
 use longspan_proto::{pace::Pace, time::Time};
-use longspan_relay::autonomy::Input;
 use longspan_relay::control::rotation::{
     CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, Rotation, WELCOME_TIMEOUT,
 };

@@ -6,14 +6,12 @@ use std::{
     time::Duration,
 };
 
+use longspan_autonomy::{Autonomy, Input, Now, Saved};
 use longspan_proto::{
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
 };
-use longspan_relay::{
-    autonomy::{Autonomy, Input, Now, Saved},
-    node::Rooms,
-};
+use longspan_relay::node::Rooms;
 
 /// The core, and the destinations of its outputs.
 pub(crate) struct Hub {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use longspan_autonomy as autonomy;
 use longspan_lab::wan::Direction;
 use longspan_proto::{
     control,
@@ -16,7 +17,6 @@ use longspan_proto::{
     wire::{Message, Role},
 };
 use longspan_relay::{
-    autonomy,
     congestion::common_bottleneck::CommonBottleneck,
     control::session::{Saved, Session},
     forward::{Config, Forwarder, Input, Output, PeerKey, RoomTickets, Stats},

@@ -2,11 +2,12 @@
 //! They replace `relay/src/registries/calls.rs`.
 
 use bytes::Bytes;
+use longspan_autonomy::Input;
 use longspan_proto::{
     control::{FromRegistry, from_registry, to_registry},
     ids::NodeId,
 };
-use longspan_relay::{autonomy::Input, probe::monitor::REPORT_INTERVAL};
+use longspan_relay::probe::monitor::REPORT_INTERVAL;
 use prost::Message;
 
 use crate::{

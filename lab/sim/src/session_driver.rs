@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use longspan_autonomy::Input;
 use longspan_core::parse;
 use longspan_proto::{
     control::{self, to_node},
@@ -9,7 +10,6 @@ use longspan_proto::{
     version,
 };
 use longspan_relay::{
-    autonomy::Input,
     control::session::{Output, Session},
     forward::RoomTickets,
     node::RoomWatch,

@@ -5,10 +5,11 @@ use std::{
     time::Duration,
 };
 
+use longspan_autonomy::directory::NetInfo;
 use longspan_proto::ids::Net;
 use tokio::time::timeout;
 
-use crate::{directory::NetInfo, quic::resolve, shared::Shared};
+use crate::{quic::resolve, shared::Shared};
 
 /// How often the addresses are checked for a change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);

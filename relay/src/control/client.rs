@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_autonomy::{Claimant, Knowledge, rooms::ClaimError};
 use longspan_proto::{
     control::{ClaimReply, ClaimRequest, Proposal, ReleaseRequest, nodes_client::NodesClient},
     ids::{Generation, NodeId, RoomName, Stream},
@@ -14,11 +15,7 @@ use tokio::sync::watch;
 use tonic::{Code, transport::Channel};
 
 use super::{connect::Controllers, last_good::LastGood, own_address::OwnAddress};
-use crate::{
-    autonomy::{Claimant, Knowledge},
-    config::{BindError, Config},
-    rooms::ClaimError,
-};
+use crate::config::{BindError, Config};
 
 /// A request takes this long at most; half of it may be spent waiting for a session.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

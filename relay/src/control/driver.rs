@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use longspan_autonomy::{Input, directory::NodeInfo};
 use longspan_proto::{
     LEADER_METADATA, RETRY_METADATA,
     control::{FromNode, Join, ToNode, Traced, from_node, nodes_client::NodesClient, to_node},
@@ -25,7 +26,7 @@ use super::{
     session::{MAX_MESSAGE, Output, Session},
     status,
 };
-use crate::{autonomy::Input, directory::NodeInfo, quic, shared::Shared};
+use crate::{quic, shared::Shared};
 
 /// Messages that wait to be sent. A controller that takes none for [`SEND_TIMEOUT`] while the queue is full is left.
 const QUEUE: usize = 256;

@@ -23,7 +23,8 @@ mod tunnel;
 
 use std::sync::Arc;
 
-use crate::{autonomy::Input, quic, shared::Shared};
+use crate::{quic, shared::Shared};
+use longspan_autonomy::Input;
 pub(crate) use own_address::NoAddress;
 use rotation::Rotation;
 use takeover::AnswerTimeout;

@@ -1,9 +1,8 @@
 //! Requests of the leading controller to this node (`Query` in `queries.proto`).
 
+use longspan_autonomy::rooms::Rooms;
 use longspan_proto::control::{Answer, FromNode, Query, answer::Reply, from_node, query::Request};
 use tokio::sync::mpsc::{self, error::TrySendError};
-
-use crate::rooms::Rooms;
 
 /// Queries that wait for the node's service. Further ones are answered with an error.
 pub(crate) const QUEUE: usize = 1_024;

@@ -8,6 +8,7 @@
 
 use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
+use longspan_autonomy::Input;
 use longspan_proto::control::{PingRequest, nodes_client::NodesClient};
 use tokio::{
     task::JoinSet,
@@ -20,7 +21,7 @@ use super::{
     rotation::{PING_INTERVAL, PING_TIMEOUT},
     tunnel::{Connection, connect},
 };
-use crate::{autonomy::Input, shared::Shared};
+use crate::shared::Shared;
 
 /// Between two attempts to connect: their first packets may be lost as well.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(250);

@@ -64,7 +64,7 @@ pub use config::{CacheConfig, Config, Limits};
 pub use core::Forwarder;
 pub use failover::Failover;
 pub use gate::{Gate, Headroom};
-pub use policy::RoomTickets;
+pub use longspan_autonomy::rooms::RoomTickets;
 pub use punctuality::{Playtime, Punctuality};
 pub use stats::{GroupView, Rejected, Stats, TrackView};
 pub use tally::Sent;

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use longspan_autonomy::rooms::RoomTickets;
 use longspan_proto::{
     ids::{NodeId, RoomName, Stream, TrackId},
     time::Time,
@@ -14,25 +15,6 @@ use longspan_proto::{
 use longspan_topology::graph::Country;
 
 use super::{Forwarder, PeerKey, downstream::Refusal, receiver::To, track};
-
-/// The tickets of a room's current policy.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RoomTickets {
-    /// For the tracks of its streams.
-    pub media: Bytes,
-    /// For the tracks of its messages, and for calls.
-    pub messages: Bytes,
-}
-
-impl RoomTickets {
-    /// The ticket for one of the room's tracks.
-    pub fn of(&self, track: &TrackId) -> &Bytes {
-        match track.stream == Stream::room() {
-            true => &self.messages,
-            false => &self.media,
-        }
-    }
-}
 
 impl Forwarder {
     /// This node has got a room's policy from a controller.

@@ -2,17 +2,18 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use longspan_autonomy::{
+    Audience, AutonomyStatus, Claimant, Knowledge,
+    rooms::{Claim, ClaimError},
+};
 use longspan_proto::{
     control::{ActionsRecorded, RoomAction},
     ids::{Generation, RoomName, Stream},
 };
+use longspan_room::Request;
 
 use super::handle::Handle;
-use crate::{
-    autonomy::{AutonomyStatus, Claimant, Knowledge},
-    registries::requests,
-    rooms::{Claim, ClaimError},
-};
+use crate::registries::requests;
 
 impl Handle {
     /// Claims a stream for the publisher `identity` (empty: anonymous) at this node. See also [`Handle::take_overruled`].
@@ -103,6 +104,27 @@ impl Handle {
     /// An entry of the relays' snapshot. An error: no relay with a valid snapshot answers.
     pub fn look_up<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
         Box::pin(async move { requests::look_up(&self.shared.autonomy, key).await })
+    }
+
+    /// Enforces a moderator's request in a watched room, as [`Handle::act`] does. Returns the action's ID.
+    pub fn moderate(
+        &self,
+        room: &RoomName,
+        actor: &str,
+        request: Request,
+        reason: &str,
+    ) -> Result<String, String> {
+        let id = format!("{:032x}", rand::random::<u128>());
+        let hub = &self.shared.autonomy;
+        hub.change(|core, now| core.moderate(now, id.clone(), room, actor, request, reason))?;
+        Ok(id)
+    }
+
+    /// See [`Autonomy::audience`](longspan_autonomy::Autonomy::audience).
+    pub fn audience(&self, room: &RoomName, is_removal: bool) -> Audience {
+        self.shared
+            .autonomy
+            .view(|core, _| core.audience(room, is_removal))
     }
 
     /// Enforces a change of a watched room, and passes it to the registries and later to a controller.

@@ -100,7 +100,7 @@ impl Handle {
             "lanes": connections(Peer::is_lane),
             "tracks": tracks,
             "failovers": failovers,
-            "rooms": shared.rooms.len(),
+            "rooms": shared.rooms.count(),
             "autonomy": self.autonomy(),
             "groups": self.groups().iter().map(group).collect::<Vec<_>>(),
             "table": {

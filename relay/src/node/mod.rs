@@ -40,19 +40,21 @@ use tokio_util::{
 
 pub use crate::inbox::Arrival;
 pub use crate::{
-    autonomy::{AutonomyStatus, Knowledge, RoomStatus},
     calls::call::{Call, CallError, CallReceiver, CallSender, IncomingCall},
     config::{BindError, Config, Fixed, Hooks, Io, Limits, NetConfig, WrapSocket, WrapStream},
     control::{
         client::Session,
         queries::{IncomingQuery, Responder},
     },
-    directory::{Directory, NetInfo, NodeInfo, Nodes},
     engine::Clock,
     room_log::{MAX_PACKET, RoomLog, RoomLogStatus, SMALL_PACKET, count_lost_packet},
-    rooms::{Claim, ClaimError, FORGOTTEN_AFTER, RoomView, RoomWatch, Rooms},
 };
 pub use handle::Handle;
+pub use longspan_autonomy::{
+    AutonomyStatus, Knowledge, RoomStatus,
+    directory::{Directory, NetInfo, NodeInfo, Nodes},
+    rooms::{Claim, ClaimError, FORGOTTEN_AFTER, RoomView, RoomWatch, Rooms},
+};
 pub use longspan_proto::wire::call::{Open as CallOpen, Status as CallStatus, Verb};
 pub use media::{Publisher, Subscription};
 pub use sampler::{Sampler, Wire};

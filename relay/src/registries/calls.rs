@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use longspan_autonomy::Input;
 use longspan_proto::{
     backoff::Backoff,
     control::{FromRegistry, ToRegistry, from_registry},
@@ -21,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::hub::{Hub, QUEUE, Request};
 use crate::{
-    autonomy::Input,
     calls::{
         call::{Call, IncomingCall},
         dial,

@@ -10,14 +10,13 @@ use std::{
 };
 
 use aws_lc_rs::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
+use longspan_autonomy::Saved;
 use longspan_files::Readers;
 use longspan_proto::{
     control::{RoomAction, RoomActions, Snapshot},
     version::{PREVIOUS, Version},
 };
 use prost::Message;
-
-use crate::autonomy::Saved;
 
 const VERSION: u8 = 1;
 const SNAPSHOT: &str = "snapshot.bin";

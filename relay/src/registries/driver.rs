@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, hash::Hash, sync::Arc, time::Duration};
 
+use longspan_autonomy::{Input, Output};
 use longspan_proto::{
     ids::NodeId,
     wire::{Role, call::Verb},
@@ -15,10 +16,7 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{calls, requests};
-use crate::{
-    autonomy::{Input, Output},
-    shared::Shared,
-};
+use crate::shared::Shared;
 
 /// How often the snapshot's age is saved while nothing changes.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);

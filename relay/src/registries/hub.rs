@@ -3,18 +3,17 @@
 use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
+use longspan_autonomy::{
+    Autonomy, Input, Knowledge, Now,
+    rooms::{Claim, ClaimError, Rooms},
+};
 use longspan_clock::unix_ms;
 use longspan_proto::{control::FoundEntry, ids::NodeId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::disk::Disk;
-use crate::{
-    autonomy::{Autonomy, Input, Knowledge, Now},
-    config::Config,
-    engine::Clock,
-    rooms::{Claim, ClaimError, Rooms},
-};
+use crate::{config::Config, engine::Clock};
 
 /// Messages that wait for one call. A call with more is ended, and its edge registers again.
 pub(super) const QUEUE: usize = 1 << 17;

@@ -1,4 +1,4 @@
-//! Drives [`Autonomy`](crate::autonomy::Autonomy): calls between edges and registries, requests to the controller, and the disk.
+//! Drives [`Autonomy`](longspan_autonomy::Autonomy): calls between edges and registries, requests to the controller, and the disk.
 
 mod calls;
 pub(crate) mod disk;

@@ -3,6 +3,10 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use longspan_autonomy::{
+    Claimant, Input,
+    rooms::{Claim, ClaimError},
+};
 use longspan_proto::{
     control::{ActionsRecorded, FoundEntry, RoomAction, RoomActions, ToRegistry, to_registry},
     ids::{Generation, RoomName, Stream},
@@ -14,12 +18,7 @@ use tokio::{
 };
 
 use super::hub::Hub;
-use crate::{
-    autonomy::{Claimant, Input},
-    control::client::Session,
-    rooms::{Claim, ClaimError},
-    shared::Shared,
-};
+use crate::{control::client::Session, shared::Shared};
 
 /// How long registries may take to be reached and to answer.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(3);

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use longspan_autonomy::directory::Directory;
 use longspan_proto::{ids::NodeId, wire::Role};
 use longspan_topology::routes::Routes;
 
 use super::derive;
-use crate::directory::Directory;
 
 /// The routes that the core has, with what they were derived from. Deriving them is expensive in a large mesh, and dozens
 /// of connections come and go when a region returns.
@@ -51,7 +51,7 @@ impl DerivedRoutes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::directory::tests::info;
+    use crate::test_nodes::info;
 
     #[test]
     fn the_core_gets_only_routes_that_changed() {

@@ -5,6 +5,7 @@ mod derived;
 
 use std::collections::BTreeMap;
 
+use longspan_autonomy::directory::{Directory, NodeInfo};
 use longspan_proto::{
     control,
     ids::{Net, NodeId},
@@ -17,7 +18,6 @@ use longspan_topology::{
     tables::{self, Refusal},
 };
 
-use crate::directory::{Directory, NodeInfo};
 pub use derived::DerivedRoutes;
 
 /// Why a table was refused; the text goes into the NACK.
@@ -151,7 +151,7 @@ mod tests {
     use longspan_proto::ids::Region;
 
     use super::*;
-    use crate::directory::tests::info;
+    use crate::test_nodes::info;
 
     fn id(name: &str) -> NodeId {
         NodeId::new(name).unwrap()

@@ -2,15 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_autonomy::{Autonomy, Now, Saved};
 use longspan_proto::{
     control::{RoomActions, SealedParts, Snapshot, StoredEvents},
     ids::NodeId,
     safeguards::Seal,
 };
-use longspan_relay::{
-    autonomy::{Autonomy, Now, Saved},
-    decode_file,
-};
+use longspan_relay::decode_file;
 use longspan_roomlog::journal::Reporter;
 use prost::Message;
 

@@ -12,9 +12,9 @@ use crate::structure::root;
 
 /// Where limits are looked for.
 const SOURCES: [&str; 5] = [
+    "autonomy",
     "controller",
     "edge",
-    "relay/src/autonomy",
     "roomlog",
     "topology/src/policy.rs",
 ];

@@ -18,6 +18,7 @@ mod view;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use longspan_autonomy::rooms::{Change, Rooms};
 use longspan_proto::{
     control::{
         self, Attached, Heartbeat, Join, LinkReport, LinkReports, NodeStatus, SealedParts,
@@ -32,11 +33,7 @@ use longspan_proto::{
 use longspan_topology::{encoding, routes::Version};
 
 use super::rotation::heartbeat_interval;
-use crate::{
-    probe,
-    rooms::{Change, Rooms},
-    tables,
-};
+use crate::{probe, tables};
 pub use output::Output;
 use sealed::Sealed;
 pub use view::Saved;

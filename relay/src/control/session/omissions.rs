@@ -9,10 +9,9 @@ use std::{
     time::Duration,
 };
 
+use longspan_autonomy::directory::Directory;
 use longspan_proto::{control, ids::NodeId, time::Time};
 use longspan_topology::routes::{Extra, Path, Routes};
-
-use crate::directory::Directory;
 
 /// How long omitted nodes are kept in a session while none of them has a link to this one. Those that run rejoin sooner.
 const REJOIN: Duration = Duration::from_secs(20);

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use longspan_autonomy::directory::Directory;
 use longspan_proto::control::{self, from_node, to_node};
 use longspan_topology::routes::Routes;
-
-use crate::directory::Directory;
 
 /// To be carried out in order.
 #[derive(Debug)]

@@ -5,6 +5,10 @@ use std::{
     sync::Arc,
 };
 
+use longspan_autonomy::{
+    directory::Directory,
+    rooms::{self, Rooms},
+};
 use longspan_proto::{
     control::{self, StoreState, query::Request, to_node::Message},
     ids::{NodeId, RoomName},
@@ -13,10 +17,6 @@ use longspan_proto::{
 use longspan_topology::routes::Routes;
 
 use super::{omissions::Omissions, output::Output, safeguards::Safeguards};
-use crate::{
-    directory::Directory,
-    rooms::{self, Rooms},
-};
 
 /// What a node uses, and finds on its disk after a restart.
 #[derive(Debug, Clone, Default)]

@@ -1,5 +1,6 @@
 use std::{fs, path::Path, time::SystemTime};
 
+use longspan_autonomy as autonomy;
 use longspan_proto::{
     control::{Directory, Snapshot},
     version::{CURRENT, PREVIOUS},
@@ -8,10 +9,7 @@ use longspan_tls::authority::Authority;
 use prost::Message;
 
 use super::*;
-use crate::{
-    autonomy,
-    node::{Config, Node},
-};
+use crate::node::{Config, Node};
 
 /// An edge without controllers that keeps its state in `dir`.
 async fn bind(dir: &Path) -> Node {

@@ -2,7 +2,7 @@ use longspan_proto::ids::Net;
 use longspan_topology::routes::Hop;
 
 use super::*;
-use crate::directory::tests::info;
+use crate::test_nodes::info;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -3,7 +3,7 @@ use longspan_proto::control::AuthWebhook;
 use super::*;
 
 fn name() -> RoomName {
-    crate::rooms::name("school", "math").unwrap()
+    longspan_autonomy::rooms::name("school", "math").unwrap()
 }
 
 fn room(version: u64, country: Option<&str>, banned: &[&str]) -> RoomState {

@@ -16,7 +16,7 @@ use longspan_proto::{
     },
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
-    wire::ticket::Terms,
+    wire::{Role, ticket::Terms},
 };
 use longspan_topology::routes::Routes;
 
@@ -28,7 +28,7 @@ use self::{
 use super::{
     attachments::Attachments,
     context::Context,
-    io::{Claimant, Output},
+    io::{Audience, Claimant, Output},
 };
 use crate::rooms::{self, Claim, ClaimError, RoomWatch, Rooms};
 
@@ -114,6 +114,34 @@ impl Edge {
             }
         }
         self.review(cx, &name);
+    }
+
+    /// See [`Autonomy::audience`](super::Autonomy::audience).
+    pub fn audience(&self, cx: &Context, name: &RoomName, is_removal: bool) -> Audience {
+        let (state, mut audience) = (
+            self.watched.get(name).unwrap_or_default(),
+            Audience::default(),
+        );
+        audience
+            .asked
+            .extend(state.edges.iter().flat_map(|it| NodeId::new(it)));
+        audience.asked.insert(cx.me.clone());
+        let is_split = self.reached.is_empty()
+            || self
+                .called
+                .difference(&self.reached)
+                .any(|it| cx.is_domestic(it));
+        let others = cx.directory.nodes.values().filter(|it| {
+            is_removal
+                && it.role == Role::Edge
+                && !audience.asked.contains(&it.id)
+                && (is_split || !cx.is_domestic(&it.id))
+                && (cx.directory.tenant_edges.get(&it.id))
+                    .is_none_or(|it| it.tenant == state.tenant)
+                && (state.residency.is_empty() || state.residency.contains(&it.country))
+        });
+        audience.out_of_contact = others.map(|it| it.id.clone()).collect();
+        audience
     }
 
     pub fn claim(&mut self, cx: &Context, id: u64, claimant: Claimant) {

@@ -11,7 +11,7 @@ use longspan_proto::{
 };
 use longspan_topology::{graph, routes::Routes};
 
-use crate::autonomy::context::Context;
+use crate::context::Context;
 
 /// The registries of a room. One may fail without a gap.
 const COPIES: usize = 2;

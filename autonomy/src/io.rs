@@ -1,6 +1,6 @@
 //! The inputs and outputs of [`Autonomy`](super::Autonomy).
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use longspan_proto::{
@@ -41,6 +41,15 @@ pub struct Claimant {
     pub stream: Stream,
     /// Empty: anonymous.
     pub identity: String,
+}
+
+/// The edges that a room action concerns.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Audience {
+    /// Those that are asked to confirm it, including this one.
+    pub asked: BTreeSet<NodeId>,
+    /// Those that learn of it only from a controller.
+    pub out_of_contact: BTreeSet<NodeId>,
 }
 
 /// What has happened. The driver numbers calls and claims, in rising order.

@@ -13,7 +13,7 @@ use longspan_proto::{
     time::Time,
 };
 
-use crate::{autonomy::context::Context, overlay::Overlay};
+use crate::{context::Context, overlay::Overlay};
 
 /// How long users wait for a leader that is near, whose answer is exact.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);

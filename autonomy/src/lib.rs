@@ -1,8 +1,9 @@
-//! Lets classes start without a controller (docs/decisions/autonomy.md). Pure.
+//! What a node knows and decides about rooms, with or without a controller (docs/decisions/autonomy.md). It does no I/O.
 //!
 //! Drain [`poll_output`](Autonomy::poll_output) after each call and after each change of [`Rooms`], and again at
 //! [`poll_timeout`](Autonomy::poll_timeout).
 //!
+//! * [`rooms`]: the states that an edge's protocols read; `overlay`: what is added to the controller's; [`directory`]: the nodes.
 //! * `snapshot`, `actions`: what every node stores; `contact`: how long it has been without a controller.
 //! * `registry`: a relay's side; `edge`: an edge's side, with its claims; `attachments`: routes to other edges.
 
@@ -10,9 +11,12 @@ mod actions;
 mod attachments;
 mod contact;
 mod context;
+pub mod directory;
 mod edge;
 mod io;
+mod overlay;
 mod registry;
+pub mod rooms;
 mod snapshot;
 mod status;
 
@@ -20,11 +24,12 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use longspan_proto::{
-    control::{Join, RoomAction},
+    control::{Join, RoomAction, RoomControl},
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
     version::Version,
 };
+use longspan_room::{Details, Request};
 use longspan_topology::routes::Routes;
 
 use self::{
@@ -32,7 +37,7 @@ use self::{
     snapshot::Snapshot,
 };
 pub use self::{
-    io::{Claimant, Input, Now, Output, Saved},
+    io::{Audience, Claimant, Input, Now, Output, Saved},
     snapshot::Knowledge,
     status::{AutonomyStatus, RoomStatus},
 };
@@ -145,6 +150,48 @@ impl Autonomy {
         .into_iter()
         .flatten()
         .min()
+    }
+
+    /// Makes the action for a request of `actor` in a watched room, and [enforces](Self::act) it. `id` must be random.
+    pub fn moderate(
+        &mut self,
+        now: Now,
+        id: String,
+        room: &RoomName,
+        actor: &str,
+        request: Request,
+        reason: &str,
+    ) -> Result<(), String> {
+        let rooms = &self.edge.watched;
+        let state = rooms
+            .get(room)
+            .ok_or_else(|| format!("the settings of room {room} are unknown"))?;
+        // It comes after all that this edge knows, although other edges have other clocks.
+        let acted_ms = rooms.actions(room).last().map_or(0, |it| it.at_ms);
+        let last_ms = state
+            .streams
+            .iter()
+            .map(|it| it.claimed_ms)
+            .fold(acted_ms, u64::max);
+        let action = RoomAction {
+            id,
+            tenant: room.tenant.to_string(),
+            room: room.room.to_string(),
+            actor: actor.to_owned(),
+            ..longspan_room::decide(
+                state.control.as_ref().unwrap_or(&RoomControl::default()),
+                request,
+                Details::new(reason, state.revision),
+                now.unix_ms.max(last_ms.saturating_add(1)),
+            )
+        };
+        self.act(now, action)
+    }
+
+    /// The edges that have to confirm an action which no controller has recorded. `is_removal`: it must also hold at those
+    /// that could still admit the room's users.
+    pub fn audience(&self, room: &RoomName, is_removal: bool) -> Audience {
+        self.edge.audience(&self.cx, room, is_removal)
     }
 
     /// Enforces an action that was decided at this edge, and passes it on.

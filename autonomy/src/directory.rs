@@ -156,7 +156,8 @@ impl NodeInfo {
         distance_km((self.lat, self.lon), position)
     }
 
-    pub(crate) fn to_control(&self) -> control::Node {
+    /// The node as controllers describe it.
+    pub fn to_control(&self) -> control::Node {
         control::Node {
             id: self.id.to_string(),
             role: match self.role {
@@ -260,32 +261,17 @@ impl NodeInfo {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
 
-    /// A relay of this name.
-    pub(crate) fn info(name: &str) -> NodeInfo {
-        NodeInfo {
-            id: NodeId::new(name).unwrap(),
-            role: Role::Relay,
-            boot: BootId(1),
-            region: Region::new("r").unwrap(),
-            zone: Zone::new("r").unwrap(),
-            country: String::new(),
-            city: String::new(),
-            lat: 0.0,
-            lon: 0.0,
-            quic: Vec::new(),
-            nets: Vec::new(),
-            http_url: String::new(),
-            rtmp_url: String::new(),
-            admin_url: String::new(),
-            version: String::new(),
-            attached: Vec::new(),
-            draining: false,
-            cordoned: false,
-            drain_left: Duration::ZERO,
-        }
+    fn info(name: &str) -> NodeInfo {
+        let node = control::Node {
+            id: name.into(),
+            role: control::Role::Relay.into(),
+            region: "r".into(),
+            ..control::Node::default()
+        };
+        NodeInfo::from_control(node).unwrap().unwrap()
     }
 
     #[test]

@@ -9,13 +9,32 @@ use std::{
 use bytes::Bytes;
 use longspan_proto::{
     control,
-    ids::{Generation, Room, RoomName, Tenant},
+    ids::{Generation, Room, RoomName, Stream, Tenant, TrackId},
     wire::{ticket::Terms, transfer::TransferTarget},
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
-use crate::{forward::RoomTickets, overlay::Overlay};
+use crate::overlay::Overlay;
+
+/// The tickets of a room's current policy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RoomTickets {
+    /// For the tracks of its streams.
+    pub media: Bytes,
+    /// For the tracks of its messages, and for calls.
+    pub messages: Bytes,
+}
+
+impl RoomTickets {
+    /// The ticket for one of the room's tracks.
+    pub fn of(&self, track: &TrackId) -> &Bytes {
+        match track.stream == Stream::room() {
+            true => &self.messages,
+            false => &self.media,
+        }
+    }
+}
 
 /// The state of a room; `None` until a controller or a registry has sent it.
 pub type RoomView = watch::Receiver<Option<Arc<control::RoomState>>>;
@@ -53,18 +72,25 @@ struct State {
 #[derive(Default)]
 pub struct Rooms {
     state: Mutex<State>,
-    pub(crate) changed: Notify,
-    pub(crate) touched: Notify,
+    /// There are changes for the controller.
+    pub changed: Notify,
+    /// [`Autonomy`](crate::Autonomy) may have outputs.
+    pub touched: Notify,
 }
 
 /// A change to send to the controller.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub enum Change {
+    /// A room is watched, or its counts have changed.
     Watch {
+        /// The room.
         room: RoomName,
+        /// Its viewers at this node.
         viewers: u32,
+        /// Its members at this node.
         members: u32,
     },
+    /// A room is no longer watched.
     Unwatch(RoomName),
 }
 
@@ -88,7 +114,7 @@ impl Rooms {
     }
 
     /// Changes since the last call. Counts of rooms in `hold` wait.
-    pub(crate) fn take_changes(&self, hold: &BTreeSet<RoomName>) -> Vec<Change> {
+    pub fn take_changes(&self, hold: &BTreeSet<RoomName>) -> Vec<Change> {
         let mut state = self.lock();
         let dirty = std::mem::take(&mut state.dirty);
         let mut changes = Vec::new();
@@ -104,7 +130,7 @@ impl Rooms {
     }
 
     /// All watched rooms, for a new session.
-    pub(crate) fn all(&self) -> Vec<Change> {
+    pub fn all(&self) -> Vec<Change> {
         let mut state = self.lock();
         state.dirty.clear();
         let rooms: BTreeSet<RoomName> = state.rooms.keys().cloned().collect();
@@ -169,7 +195,7 @@ impl Rooms {
     }
 
     /// The state of a watched room as the controller has sent it.
-    pub(crate) fn sent(&self, room: &RoomName) -> Option<Arc<control::RoomState>> {
+    pub fn sent(&self, room: &RoomName) -> Option<Arc<control::RoomState>> {
         self.lock().rooms.get(room)?.sent.clone()
     }
 
@@ -298,13 +324,14 @@ impl Rooms {
         seen.fold((0, 0), |a, b| (a.0.max(b.0), a.1.max(b.1)))
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// The number of watched rooms.
+    pub fn count(&self) -> usize {
         self.lock().rooms.len()
     }
 }
 
 /// A room's name in a controller's message.
-pub(crate) fn name(tenant: &str, room: &str) -> Option<RoomName> {
+pub fn name(tenant: &str, room: &str) -> Option<RoomName> {
     Some(RoomName {
         tenant: Tenant::new(tenant).ok()?,
         room: Room::new(room).ok()?,

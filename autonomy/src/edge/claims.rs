@@ -20,11 +20,9 @@ use super::{
     room::{PATIENCE, Room},
 };
 use crate::{
-    autonomy::{
-        contact::CUT_OFF_AFTER,
-        context::Context,
-        io::{Claimant, Output},
-    },
+    contact::CUT_OFF_AFTER,
+    context::Context,
+    io::{Claimant, Output},
     rooms::{Claim, ClaimError, FORGOTTEN_AFTER, RoomWatch},
 };
 
@@ -118,7 +116,7 @@ impl Claims {
         }
     }
 
-    /// See [`Autonomy::release`](crate::autonomy::Autonomy::release).
+    /// See [`Autonomy::release`](crate::Autonomy::release).
     pub fn release(&mut self, cx: &Context, stream: &Stream, generation: Generation) -> bool {
         let key = (stream.clone(), generation);
         let next = self
