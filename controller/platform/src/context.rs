@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use longspan_core::state::plan::Collections;
 use longspan_proto::ids::NodeId;
 use longspan_store::{
     Author, Collection, Leader, Store, Transaction,
@@ -98,6 +99,7 @@ pub(crate) struct Context {
     pub leader: Leader,
     pub backbone: Backbone,
     pub archive: Archive,
+    pub plans: Collections,
     pub secrets: Secrets,
     clock: RetentionClock,
 }
@@ -133,6 +135,7 @@ impl Context {
         };
         Context {
             archive: archive(&leader, secrets.clone()),
+            plans: Collections::new(&leader),
             clock: RetentionClock::new(&leader),
             settings,
             leader,

@@ -4,7 +4,7 @@
 //! * [`tenants`], [`api_tokens`], [`keys`], [`stream_keys`], [`auth_webhooks`], [`enrolment`]: who may do what.
 //! * `tenant_defaults`: gives tenants the default settings.
 //! * [`rooms`]: creates and ends rooms, and restricts participants; [`participants`]: counts them; [`cdns`].
-//! * [`actions`]: records what edges have decided without a controller.
+//! * [`actions`]: records what edges have decided. [`routing`]: overrides, and the policies of rooms.
 //! * [`events`]: rooms' events and attendance; [`messages`]: the application's messages; [`webhooks`].
 //! * `preparation`: keeps the logs of classes that are still to come. `generations`: deletes those of past streams.
 //! * [`classes`]: each use of a room, with its attendance; [`database`]: where history goes.
@@ -49,6 +49,7 @@ pub mod restreams;
 pub mod retention_clock;
 mod room_service;
 pub mod rooms;
+pub mod routing;
 mod secrets;
 mod services;
 mod shared_settings;

@@ -28,6 +28,7 @@ use crate::{
     recordings::{Decks, Recordings},
     restreams::Restreams,
     rooms::Rooms,
+    routing::Routing,
     stream_keys::StreamKeys,
     tenant_defaults::TenantDefaults,
     tenants::Tenants,
@@ -47,6 +48,7 @@ pub struct Services {
     pub stream_keys: StreamKeys,
     pub members: Members,
     pub rooms: Rooms,
+    pub routing: Routing,
     pub participants: Participants,
     pub actions: Actions,
     pub agents: Agents,
@@ -89,6 +91,7 @@ impl Services {
             &cx, &tenants, &erasures, &rooms, &webhooks, &classes, &board,
         );
         Services {
+            routing: Routing(cx.clone()),
             participants: Participants::new(&cx, &rooms),
             actions: Actions::new(&cx, &tenants, &erasures, &rooms, &classes),
             agents: Agents::new(&cx, keys.secrets()),

@@ -2,9 +2,9 @@
 
 use futures_util::future::BoxFuture;
 use longspan_api::Erased;
-use longspan_core::state::{State, controls::resource::Control, query};
+use longspan_core::state::{State, controls::resource::Control, plan::Plan, query};
 use longspan_proto::ids::{RoomName, Tenant};
-use longspan_store::{Author, BULK, Resource, Revision, Txn};
+use longspan_store::{Author, BULK, Resource, Revision};
 
 use crate::{Error, Services, context::Context, erasures::Scope, rooms::CLOSED_FOR};
 
@@ -116,14 +116,14 @@ async fn remove_owned(
 /// Commits the transactions that the state plans, until there is none.
 pub(crate) async fn remove_policies(
     cx: &Context,
-    plan: impl Fn(&State) -> Option<(Txn, Vec<RoomName>)> + Clone + Send + 'static,
+    plan: impl Fn(&State) -> Option<Plan> + Clone + Send + 'static,
     author: &Author,
     action: &str,
 ) -> Result<(), Error> {
-    while let Some((txn, rooms)) = cx.backbone.inspect(plan.clone()).await? {
-        let rooms: Vec<String> = rooms.iter().map(ToString::to_string).collect();
+    while let Some(plan) = cx.backbone.inspect(plan.clone()).await? {
+        let rooms: Vec<String> = plan.rooms().map(ToString::to_string).collect();
         let removed = cx.change_state(|tx| {
-            tx.include(txn.clone());
+            cx.plans.write(tx, &plan)?;
             tx.audit(author, "room policy", rooms.join(", "), action);
             Ok(())
         });

@@ -2,9 +2,9 @@
 
 use longspan_api::{self as api, Quotas};
 use longspan_clock::unix_ms;
-use longspan_core::state::{DefaultPolicyRequest, controls::resource, key::Key, query};
+use longspan_core::state::{DefaultPolicyRequest, controls::resource, plan::Plan, query};
 use longspan_proto::ids::{Region, RoomName, Tenant};
-use longspan_store::{Author, Collection, Transaction, Txn, Write, encode};
+use longspan_store::{Author, Collection, Transaction};
 
 use crate::{Error, context::Context, erasures::Erasures};
 
@@ -151,20 +151,14 @@ impl Tenants {
         if is_new {
             self.check_name_is_free(tenant).await?;
         }
-        let (mut new_policy, mut class) = (None, Txn::default());
+        let (mut new_policy, mut class) = (None, Plan::default());
         if let Some(request) = policy {
             let planned = self
                 .cx
                 .backbone
                 .inspect(move |state| query::plan_default_policy(state, &request));
-            let (policy, condition) = planned.await??;
-            // Its policy class is new, or unused and about to be deleted.
-            if let Some((paths, condition)) = policy.paths.as_ref().zip(condition) {
-                let key = Key::Class(paths.number).to_string();
-                class.writes.push(Write::put(key, encode(&paths.class)));
-                class.compares.push(condition);
-            }
-            new_policy = Some(policy);
+            let (policy, plan) = planned.await??;
+            (new_policy, class) = (Some(policy), plan);
         }
         let changed = self.cx.change_state(|tx| {
             let mut stored = match (or_default(tenant, self.tenants.get(tx, tenant)?), is_new) {
@@ -181,7 +175,7 @@ impl Tenants {
             stored.home = home.clone().unwrap_or(stored.home);
             let was_locked = is_locked(&stored);
             stored.policy = new_policy.clone().or(stored.policy);
-            tx.include(class.clone());
+            self.cx.plans.write(tx, &class)?;
             self.tenants.put(tx, tenant, &stored)?;
             let verb = if is_new { "created" } else { "changed" };
             let lock = match (was_locked, is_locked(&stored)) {

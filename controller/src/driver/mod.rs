@@ -43,8 +43,7 @@ use longspan_core::{
     limits::Limits,
     state::{
         Claim, ClaimError, CloseReason, Conn, Granted, Join, MembershipRequest, MoveRequest,
-        MoveStarted, NodeMessage, OverrideRequest, PolicyRequest, RecoveryRequest, RequestError,
-        RoomPolicy, RoomTrace, State, resource,
+        MoveStarted, NodeMessage, RecoveryRequest, RequestError, RoomTrace, State, resource,
     },
 };
 use longspan_store::{Error, LeaseId, Revision, Store};
@@ -123,8 +122,6 @@ pub enum Message {
         /// Answered when it is done.
         reply: oneshot::Sender<()>,
     },
-    /// An operator sets or ends an override. `false`: it was in force already.
-    Override(OverrideRequest, oneshot::Sender<Result<bool, RequestError>>),
     /// An operator revokes or removes a node, or takes that back. `false`: it was so already.
     Membership(
         MembershipRequest,
@@ -138,11 +135,6 @@ pub enum Message {
     MoveRoom(
         MoveRequest,
         oneshot::Sender<Result<MoveStarted, RequestError>>,
-    ),
-    /// An operator changes a room's policy.
-    SetPolicy(
-        PolicyRequest,
-        oneshot::Sender<Result<RoomPolicy, RequestError>>,
     ),
     /// A service reads the state, or asks a node.
     Platform(backbone::Request),

@@ -47,12 +47,11 @@ impl Term<'_> {
                     count_claim(&answer);
                     send(self.claims.remove(&id), answer);
                 }
-                Output::AnswerOverride(id, answer) => send(self.overrides.remove(&id), answer),
+                Output::AnswerChange(id, answer) => send(self.changes.remove(&id), answer),
                 Output::AnswerTrace(id, answer) => {
                     send(self.traces.remove(&id), answer.map(|trace| *trace));
                 }
                 Output::AnswerMove(id, answer) => send(self.moves.remove(&id), answer),
-                Output::AnswerPolicy(id, answer) => send(self.policies.remove(&id), answer),
                 Output::Event(event) => self.event(&event),
             }
         }

@@ -33,7 +33,7 @@ use super::{
 use longspan_clock::unix_ms;
 use longspan_core::state::{
     CallId, ClaimError, Computation, Conn, Granted, Input, MoveStarted, NodeMessage, Now,
-    RequestError, RequestId, RoomPolicy, RoomTrace, State, StoreReply, key::Key, query,
+    RequestError, RequestId, RoomTrace, State, StoreReply, key::Key, query,
 };
 use longspan_store::{Error, LeaseId, Revision, Store, Txn, Watch};
 
@@ -63,10 +63,9 @@ pub(super) struct Term<'a> {
     /// The last number of a connection or request.
     pub(super) last_id: u64,
     pub(super) claims: Requests<Result<Granted, ClaimError>>,
-    pub(super) overrides: Requests<Result<bool, RequestError>>,
+    pub(super) changes: Requests<Result<bool, RequestError>>,
     pub(super) traces: Requests<Option<RoomTrace>>,
     pub(super) moves: Requests<Result<MoveStarted, RequestError>>,
-    pub(super) policies: Requests<Result<RoomPolicy, RequestError>>,
     /// Queries that nodes have not answered yet.
     pub(super) queries: HashMap<RequestId, (Conn, Replier)>,
 
@@ -134,10 +133,9 @@ pub async fn lead(driver: &mut Driver, elected: Elected, shutdown: &Cancellation
         sessions: HashMap::new(),
         last_id: 0,
         claims: HashMap::new(),
-        overrides: HashMap::new(),
+        changes: HashMap::new(),
         traces: HashMap::new(),
         moves: HashMap::new(),
-        policies: HashMap::new(),
         queries: HashMap::new(),
         computing: JoinSet::new(),
         views: Vec::new(),
@@ -446,19 +444,14 @@ impl Term<'_> {
                 });
                 let _ = reply.send(());
             }
-            Message::Override(request, reply) => {
-                let id = self.next_id();
-                self.overrides.insert(id, reply);
-                self.input(Input::Override(id, request));
-            }
             Message::Membership(request, reply) => {
                 let id = self.next_id();
-                self.overrides.insert(id, reply);
+                self.changes.insert(id, reply);
                 self.input(Input::Membership(id, request));
             }
             Message::Recover(request, reply) => {
                 let id = self.next_id();
-                self.overrides.insert(id, reply);
+                self.changes.insert(id, reply);
                 self.input(Input::Recover(id, request));
             }
             Message::Trace(room, reply) => {
@@ -470,11 +463,6 @@ impl Term<'_> {
                 let id = self.next_id();
                 self.moves.insert(id, reply);
                 self.input(Input::MoveRoom(id, request));
-            }
-            Message::SetPolicy(request, reply) => {
-                let id = self.next_id();
-                self.policies.insert(id, reply);
-                self.input(Input::SetPolicy(id, request));
             }
             Message::Platform(Request::Query(node, request, reply)) => {
                 self.query(&node, *request, reply)

@@ -15,7 +15,6 @@ use super::{
     input::{Body, Path, parsed, seconds, within},
     page::Paging,
 };
-use crate::driver::Message;
 use longspan_clock::unix_ms;
 use longspan_core::state::{
     OverrideAction::{self, Clear, Set},
@@ -316,8 +315,7 @@ async fn submit(app: &Call, request: OverrideRequest, dry_run: bool) -> Outcome 
         .inspect_routes(move |state| query::override_impact(state, &planned))
         .await?;
     query::check_impact(impact.as_ref(), request.force)?;
-    let changed = app.request(|reply| Message::Override(request, reply));
-    let changed = changed.await??;
+    let changed = app.services()?.routing.set_override(request).await?;
     Ok(Json(OverrideResult::Applied(Change {
         target,
         changed,

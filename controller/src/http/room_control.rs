@@ -22,8 +22,7 @@ use super::{
     page::Paging,
     rooms::{is_from_app, policy_change, view_room},
 };
-use crate::driver::Message;
-use longspan_core::state::{PolicyRequest, RequestError, query};
+use longspan_core::state::{PolicyRequest, query};
 use longspan_platform::rooms::{CLOSED_FOR, MAX_METADATA, STOPPED_FOR, Settings};
 use longspan_room::Request;
 use longspan_store::Author;
@@ -104,7 +103,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
         unreached = services.clear_log(&room).await?;
     }
     if let Some(request) = request {
-        set_policy(&app, request).await?;
+        services.routing.set_policy(request).await?;
     }
     let applied = services.rooms.create(&room, settings, &author).await?;
     services.logs.await_home(&room).await;
@@ -130,20 +129,6 @@ fn check_start(starts_ms: u64) -> Result<(), Failure> {
         )));
     }
     Ok(())
-}
-
-/// Rooms that are created together race to store a new policy class, so the losers try again.
-async fn set_policy(app: &Call, request: PolicyRequest) -> Result<(), Failure> {
-    let mut pauses = [20, 50, 100, 200, 400]
-        .map(Duration::from_millis)
-        .into_iter();
-    loop {
-        let result = app.request(|reply| Message::SetPolicy(request.clone(), reply));
-        match (result.await?, pauses.next()) {
-            (Err(RequestError::Conflict(_)), Some(pause)) => tokio::time::sleep(pause).await,
-            (result, _) => return Ok(result.map(drop)?),
-        }
-    }
 }
 
 /// `requested`: the mode that the room is about to get.

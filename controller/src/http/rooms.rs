@@ -188,17 +188,13 @@ pub async fn set_policy(
     let impact = app
         .inspect(move |state| query::policy_impact(state, &planned))
         .await??;
-    let policy = match body.dry_run {
-        true => {
-            app.inspect(move |state| query::view_policy(state, &request.room))
-                .await??
-        }
-        false => {
-            query::check_impact(impact.as_ref(), request.force)?;
-            app.request(|reply| Message::SetPolicy(request, reply))
-                .await??
-        }
-    };
+    let room = request.room.clone();
+    if !body.dry_run {
+        query::check_impact(impact.as_ref(), request.force)?;
+        app.services()?.routing.set_policy(request).await?;
+    }
+    let policy = app.inspect(move |state| query::view_policy(state, &room));
+    let policy = policy.await??;
     Ok(Json(RoomPolicy { impact, ..policy }))
 }
 

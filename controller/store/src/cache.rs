@@ -42,6 +42,13 @@ impl Feed {
         }
     }
 
+    /// One that watches nothing, and whose tables may be used.
+    pub fn loaded() -> Feed {
+        let feed = Feed::new(String::new());
+        feed.applied.send_replace(Some(0));
+        feed
+    }
+
     pub fn is_loaded(&self) -> bool {
         self.applied.borrow().is_some()
     }

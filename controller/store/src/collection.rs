@@ -54,6 +54,13 @@ impl<R: Resource> Collection<R> {
         }))
     }
 
+    /// A collection that no leader feeds, with its own among these entries. The simulation plans transactions with it.
+    pub fn detached(entries: &[Entry]) -> Collection<R> {
+        let collection = Collection::new(R::IS_CACHED.then(|| Arc::new(Feed::loaded())));
+        collection.replace(entries);
+        collection
+    }
+
     /// The resources. Waits a moment if a new leader is still reading them.
     pub async fn read(&self) -> Result<View<'_, R>, Error> {
         if let Some(feed) = self.feed().filter(|feed| !feed.is_loaded()) {

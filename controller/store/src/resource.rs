@@ -174,6 +174,7 @@ macro_rules! id {
 
 id! {
     (): () => [] => ();
+    u8: number => [number] => number;
     String: text => [text] => text;
     NodeId: node => [node] => node;
     Net: net => [net] => net;

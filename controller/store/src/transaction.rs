@@ -63,7 +63,7 @@ impl Transaction {
     }
 
     /// Takes its conditions and writes.
-    pub(crate) fn take(&mut self) -> Txn {
+    pub fn take(&mut self) -> Txn {
         let mut txn = std::mem::take(&mut self.included);
         let reads = std::mem::take(&mut self.reads).into_iter();
         (txn.compares).extend(reads.map(|(key, revision)| Compare::unchanged(key, revision)));

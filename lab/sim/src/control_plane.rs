@@ -13,7 +13,8 @@ use longspan_core::{
         self, CallId, Granted, Input, Join, NodeMessage, Now, Output, OverrideAction,
         OverrideRequest, RequestId, State, StoreCall, StoreReply,
         key::{Key, READ_TO_LEAD, Target},
-        resource,
+        plan::Collections,
+        query, resource,
     },
 };
 use longspan_proto::{
@@ -308,7 +309,6 @@ impl World {
 
     /// An operator drains a relay for so long. Without a leading controller nothing happens.
     pub fn ask_to_drain(&mut self, relay: usize, for_: Duration) {
-        let Some(c) = self.leading() else { return };
         let change = OverrideRequest {
             target: Target::Node(self.layout.name(relay).clone()),
             action: OverrideAction::Set(resource::OverrideKind::Drain { deadline_ms: 0 }),
@@ -318,8 +318,13 @@ impl World {
             force: false,
             both: false,
         };
-        self.control_plane.next_ticket += 1;
-        self.control(c, Input::Override(self.control_plane.next_ticket, change));
+        let plan = self
+            .leader_state()
+            .map(|state| query::plan_override(state, &change));
+        if let Some(Ok(Some(plan))) = plan {
+            self.transact(|tx| Collections::detached().write(tx, &plan))
+                .expect("a valid plan");
+        }
     }
 
     /// The controller that leads and can work.
@@ -511,10 +516,7 @@ impl World {
                     }
                 }
                 // Answers to operators, who ask for nothing here.
-                Output::AnswerOverride(..)
-                | Output::AnswerTrace(..)
-                | Output::AnswerMove(..)
-                | Output::AnswerPolicy(..) => {}
+                Output::AnswerChange(..) | Output::AnswerTrace(..) | Output::AnswerMove(..) => {}
                 Output::Event(event) => {
                     self.control_plane.switches +=
                         u64::from(matches!(event, state::Event::RouteSwitched(_)));

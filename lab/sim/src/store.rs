@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use longspan_core::state::{CallId, Input, Recovered, RecoveryRequest, StoreCall, StoreReply};
-use longspan_store::{Error, LeaseId, ROOT, embedded::engine::Engine};
+use longspan_store::{Error, LeaseId, ROOT, Transaction, embedded::engine::Engine};
 
 use crate::{
     control_plane::Event,
@@ -87,6 +87,20 @@ impl World {
             };
             self.control(c, Input::Recover(0, request));
         }
+    }
+
+    /// Commits at once what the platform plans, in place of `Leader::transact`. A conflict changes nothing.
+    pub(crate) fn transact<T, E>(
+        &mut self,
+        plan: impl FnOnce(&mut Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let mut tx = Transaction::default();
+        let planned = plan(&mut tx)?;
+        let txn = tx.take();
+        if !txn.writes.is_empty() && self.control_plane.engine.commit(&txn).is_ok() {
+            self.store_changed();
+        }
+        Ok(planned)
     }
 
     pub(crate) fn store_delay(&mut self) -> Duration {

@@ -41,8 +41,8 @@ pub(crate) struct PendingChange {
 /// Who made a change and gets its result.
 #[derive(Debug)]
 pub(crate) enum Initiator {
-    /// An operator; none: the override has expired.
-    Override(Target, Option<RequestId>),
+    /// An override has expired.
+    Override(Target),
     /// An operator who revokes or removes a node.
     Membership(NodeId, RequestId),
     /// An operator who gives up what is lost; none: a loss of the store is recorded.
@@ -51,11 +51,9 @@ pub(crate) enum Initiator {
     DownNodes,
     /// Members that the store has lost are stored again.
     LostMembers,
-    /// An operator; none: a policy that was reset is deleted.
-    Policy(RoomName, Option<RequestId>),
     /// A policy class that nothing uses is deleted.
     UnusedClass,
-    /// Settings of rooms that are over are marked or deleted.
+    /// Settings of rooms that are over are marked or deleted, or a policy that was reset is deleted.
     Expiry,
     /// An operator who starts a move; none: a move has ended, or a residency starts one.
     Move(RoomName, Option<(RequestId, MoveStarted)>),

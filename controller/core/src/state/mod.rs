@@ -30,6 +30,7 @@ mod io;
 pub mod key;
 mod nodes;
 mod overrides;
+pub mod plan;
 mod policies;
 pub mod query;
 pub mod resource;
@@ -93,7 +94,6 @@ pub(crate) struct OverridesMut<'a> {
     pub cx: &'a mut Context,
     pub store: &'a Store,
     pub nodes: &'a Nodes,
-    pub router: &'a Router,
 }
 
 /// [`Policies`] during a change, with the parts that it reads.
@@ -158,6 +158,7 @@ pub use self::{
     policies::{cdns, controls},
     query::{LoadedEdge, erasures, jobs},
     rooms::prepared,
+    store::commit::refusal,
 };
 use crate::limits::Limits;
 
@@ -238,7 +239,6 @@ impl State {
                 stream,
                 generation,
             } => self.release(session, &room, &stream, generation),
-            Input::Override(id, request) => self.overrides_mut().request(id, request),
             Input::Membership(id, request) => self.nodes_mut().request_membership(id, request),
             Input::Recover(id, request) => match request.subject {
                 Recovered::Store => self.store_mut().accept_store(id, &request),
@@ -249,7 +249,6 @@ impl State {
                 self.rooms_mut().request_move(id, request, None);
                 self.request_move_targets();
             }
-            Input::SetPolicy(id, request) => self.policies_mut().request(id, request),
         }
     }
 

@@ -18,12 +18,10 @@ impl Recordings {
             }
             let planned = (self.cx.backbone)
                 .inspect(move |state| query::plan_residency_expiry(state, &checked));
-            if let Some(txn) = planned.await? {
-                let committed = self.cx.change_state(|tx| {
-                    tx.include(txn.clone());
-                    Ok(())
-                });
-                committed.await?;
+            if let Some(plan) = planned.await? {
+                self.cx
+                    .change_state(|tx| Ok(self.cx.plans.write(tx, &plan)?))
+                    .await?;
             }
         }
         Ok(())

@@ -35,7 +35,7 @@ impl State {
             Ok((plan, resource)) => self
                 .groups_mut()
                 .commit_recovery(id, request, group, plan, &resource),
-            Err(why) => self.cx.output(Output::AnswerOverride(id, Err(why))),
+            Err(why) => self.cx.output(Output::AnswerChange(id, Err(why))),
         }
     }
 

@@ -72,7 +72,6 @@ impl State {
             cx: &mut self.cx,
             store: &self.store,
             nodes: &self.nodes,
-            router: &self.router,
         }
     }
 

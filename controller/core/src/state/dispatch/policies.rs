@@ -1,15 +1,13 @@
 //! What follows from changes of overrides, policies and the platform's resources.
 
 use longspan_proto::ids::RoomName;
-use longspan_store::{Error, decode};
+use longspan_store::decode;
 
 use crate::state::{
-    Output, RequestId, State,
+    State,
     key::{PlatformKey, Target},
-    query::policies::view_policy,
     resource,
     rooms::of_tenant,
-    store::commit::refusal,
 };
 
 impl State {
@@ -40,28 +38,6 @@ impl State {
     pub(crate) fn policy_stored(&mut self, name: RoomName, stored: Option<resource::Policy>) {
         if self.policies_mut().set(&name, stored) {
             self.delivery_mut().notify_room(&name);
-        }
-    }
-
-    /// Without a request id: a policy that was reset is deleted.
-    pub(super) fn policy_committed(
-        &mut self,
-        room: &RoomName,
-        id: Option<RequestId>,
-        result: Result<(), Error>,
-    ) {
-        if self.policies_mut().push_or_schedule(result.is_ok()) {
-            self.push_policies();
-        }
-        if let Some(id) = id {
-            let answer = match result {
-                Ok(()) => view_policy(self, room),
-                Err(why) => {
-                    let policy = format!("the policy of {room}");
-                    Err(refusal(why, policy, "was changed"))
-                }
-            };
-            self.cx.output(Output::AnswerPolicy(id, answer));
         }
     }
 

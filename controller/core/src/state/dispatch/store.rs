@@ -319,9 +319,7 @@ impl State {
             Err(why) => Err(why),
         };
         match change.initiator {
-            Initiator::Override(target, request) => {
-                self.overrides_mut().committed(target, request, result);
-            }
+            Initiator::Override(target) => self.overrides_mut().deleted(target, result),
             Initiator::Membership(node, request) => {
                 self.membership_committed(&node, request, result);
             }
@@ -337,7 +335,6 @@ impl State {
             | Initiator::LostMembers
             | Initiator::UnusedClass
             | Initiator::Expiry => {}
-            Initiator::Policy(room, request) => self.policy_committed(&room, request, result),
             Initiator::Move(room, started) => self.move_committed(&room, started, result),
             Initiator::Placement { room, attempt } => {
                 self.placement_committed(&room, attempt, result);

@@ -88,8 +88,6 @@ pub enum Input {
         /// The generation it was granted.
         generation: Generation,
     },
-    /// An operator sets or ends an override.
-    Override(RequestId, OverrideRequest),
     /// An operator revokes or removes a node, or takes that back.
     Membership(RequestId, MembershipRequest),
     /// An operator gives up what a failure has lost.
@@ -98,8 +96,6 @@ pub enum Input {
     Trace(RequestId, RoomName),
     /// An operator moves a room's log to another placement group.
     MoveRoom(RequestId, MoveRequest),
-    /// An operator changes a room's policy.
-    SetPolicy(RequestId, PolicyRequest),
 }
 
 /// What the driver has to do.
@@ -120,12 +116,10 @@ pub enum Output {
     Close(Conn, CloseReason),
     /// Answer a claim.
     AnswerClaim(RequestId, Result<Granted, ClaimError>),
-    /// Answer a request for an override or about a node's membership; `false`: it was so already.
-    AnswerOverride(RequestId, Result<bool, RequestError>),
+    /// Answer a request about a node's membership, or for a recovery; `false`: it was so already.
+    AnswerChange(RequestId, Result<bool, RequestError>),
     /// Answer a request to move a room.
     AnswerMove(RequestId, Result<MoveStarted, RequestError>),
-    /// Answer a policy request.
-    AnswerPolicy(RequestId, Result<RoomPolicy, RequestError>),
     /// Answer a trace; none: the room does not exist.
     AnswerTrace(RequestId, Option<Box<RoomTrace>>),
     /// Log and publish an event.

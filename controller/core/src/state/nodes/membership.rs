@@ -346,8 +346,8 @@ impl NodesMut<'_> {
                     audit_actor: Some(format!("operator {}", asked.owner)),
                 },
             ),
-            Ok(None) => self.cx.output(Output::AnswerOverride(id, Ok(false))),
-            Err(why) => self.cx.output(Output::AnswerOverride(id, Err(why))),
+            Ok(None) => self.cx.output(Output::AnswerChange(id, Ok(false))),
+            Err(why) => self.cx.output(Output::AnswerChange(id, Err(why))),
         }
     }
 

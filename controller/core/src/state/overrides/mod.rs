@@ -20,16 +20,13 @@ use longspan_routing::{CostOverride, LinkOverride, NodeOverride, Overrides as Ro
 use longspan_store::Error;
 
 use super::{
-    Event, Now, Output, OverrideAction, OverrideRequest, OverridesMut, RequestId,
+    Event, Now, OverridesMut,
     calls::Initiator,
     context::Context,
     key::{Key, Link, Scope, Target},
     nodes::Node,
     resource::{self, OverrideKind},
-    store::{
-        commit::{Change, answer_change},
-        set_entry,
-    },
+    store::{commit::Change, set_entry},
 };
 
 /// The pause before the resource of an expired override is deleted again after a failure.
@@ -238,81 +235,12 @@ impl OverridesMut<'_> {
         self.overrides.expired.clear();
     }
 
-    /// Carries out an operator's request.
-    pub fn request(&mut self, id: RequestId, request: OverrideRequest) {
-        let answer =
-            match self
-                .overrides
-                .check(self.cx, self.store, self.nodes, self.router, &request)
-            {
-                Err(why) => Err(why),
-                Ok(None) => Ok(false),
-                Ok(Some(new)) => return self.commit_override(Some(id), request, new),
-            };
-        self.cx.output(Output::AnswerOverride(id, answer));
-    }
-
-    /// Without a request id: an override that has expired is deleted.
-    fn commit_override(
-        &mut self,
-        id: Option<RequestId>,
-        request: OverrideRequest,
-        new: Option<resource::Override>,
-    ) {
-        let subject = request.subject();
-        let keys: Vec<Key> = request.targets().into_iter().map(Key::Override).collect();
-        let OverrideRequest {
-            target,
-            reason,
-            owner,
-            ..
-        } = request;
-        let actor = match id {
-            Some(_) => format!("operator {owner}"),
-            None => "the clock".to_owned(),
-        };
-        let value = new.as_ref().map(longspan_store::encode);
-        let stored = keys.iter().find_map(|key| self.store.mirror().get(key));
-        let before =
-            stored.and_then(|stored| longspan_store::decode::<resource::Override>(&stored.value));
-        let event = match new {
-            Some(new) => Event::OverrideSet {
-                target: subject,
-                kind: new.kind.into(),
-                reason,
-                owner,
-                until_ms: new.until_ms,
-            },
-            None => Event::OverrideEnded {
-                target: subject,
-                kind: before.map(|before| before.kind.into()),
-                reason,
-                owner,
-            },
-        };
-        let change = Change {
-            initiator: Initiator::Override(target, id),
-            resources: keys.into_iter().map(|key| (key, value.clone())).collect(),
-            condition: None,
-            event: Some(event),
-            audit_actor: Some(actor),
-        };
-        self.store.commit(self.cx, change);
-    }
-
-    pub fn committed(&mut self, target: Target, id: Option<RequestId>, result: Result<(), Error>) {
-        match (id, result) {
-            (Some(id), result) => {
-                self.cx
-                    .output(answer_change(id, result, target, "was changed"));
-            }
-            // After a conflict somebody else has changed the resource.
-            (None, Ok(()) | Err(Error::Conflict)) => {}
-            (None, Err(why)) => {
-                tracing::debug!(%why, "cannot delete an expired override yet");
-                self.overrides.expired.insert(target);
-                self.overrides.due = Some(self.cx.now.time + RETRY);
-            }
+    /// The store has answered the deletion of an expired override. After a conflict somebody else has changed it.
+    pub fn deleted(&mut self, target: Target, result: Result<(), Error>) {
+        if let Some(why) = result.err().filter(|why| *why != Error::Conflict) {
+            tracing::debug!(%why, "cannot delete an expired override yet");
+            self.overrides.expired.insert(target);
+            self.overrides.due = Some(self.cx.now.time + RETRY);
         }
     }
 
@@ -334,11 +262,8 @@ impl OverridesMut<'_> {
         let expired = std::mem::take(&mut self.overrides.expired);
         self.overrides.due = self.overrides.next_expiry(self.cx.now);
         for target in expired {
-            if !self
-                .store
-                .mirror()
-                .contains_key(&Key::Override(target.clone()))
-            {
+            let key = Key::Override(target.clone());
+            if !self.store.mirror().contains_key(&key) {
                 continue;
             }
             if !self.store.is_up() {
@@ -346,16 +271,21 @@ impl OverridesMut<'_> {
                 self.overrides.expired.insert(target);
                 continue;
             }
-            let request = OverrideRequest {
-                target,
-                action: OverrideAction::Clear,
+            let before: Option<resource::Override> = self.store.decoded(&key);
+            let event = Event::OverrideEnded {
+                target: target.to_string(),
+                kind: before.map(|before| before.kind.into()),
                 reason: "its time is over".to_owned(),
                 owner: String::new(),
-                ttl: None,
-                force: false,
-                both: false,
             };
-            self.commit_override(None, request, None);
+            let change = Change {
+                initiator: Initiator::Override(target),
+                resources: vec![(key, None)],
+                condition: None,
+                event: Some(event),
+                audit_actor: Some("the clock".to_owned()),
+            };
+            self.store.commit(self.cx, change);
         }
     }
 }

@@ -6,30 +6,45 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use longspan_routing::Router;
-use longspan_store::Compare;
 
 use super::Policies;
-use crate::state::{PoliciesMut, RequestError, calls::Initiator, key::Key, resource, store::Store};
+use crate::state::{
+    PoliciesMut, RequestError,
+    calls::Initiator,
+    key::Key,
+    plan::{Edit, Plan},
+    resource,
+    store::Store,
+};
 
 /// How long a class stays after its last use: far longer than the commit of a policy that uses it again takes.
 const KEPT_UNUSED: Duration = Duration::from_secs(120);
 
 impl Policies {
-    /// The condition under which a policy that is about to use this class must write its resource; none: it need not.
-    /// An unused class is written again, so that its deletion and its new use cannot both succeed.
-    pub(super) fn class_write_condition(
+    /// Writes the class that a policy is about to use, if that is needed. An unused class is written again, so that its
+    /// deletion and its new use cannot both succeed.
+    pub(super) fn plan_class(
         &self,
         store: &Store,
         router: &Router,
-        number: u8,
-    ) -> Option<Compare> {
-        let key = Key::Class(number);
-        if router.classes().get(number).is_none() {
-            // Even a resource that this program cannot read keeps its number.
-            return Some(Compare::Absent(key.to_string()));
+        policy: &resource::Policy,
+    ) -> Plan {
+        let class = policy.paths.as_ref().and_then(|paths| {
+            let edit = Edit::new(store, paths.number, Some(paths.class.clone()));
+            if router.classes().get(paths.number).is_none() {
+                // Even a resource that this program cannot read keeps its number.
+                return Some(Edit {
+                    revision: None,
+                    ..edit
+                });
+            }
+            (self.unused_classes.contains_key(&paths.number) || edit.revision.is_none())
+                .then_some(edit)
+        });
+        Plan {
+            class,
+            ..Plan::default()
         }
-        let is_unused = self.unused_classes.contains_key(&number);
-        (is_unused || !store.mirror().contains_key(&key)).then(|| store.unchanged(&key))
     }
 
     /// A policy class was written.

@@ -2,7 +2,6 @@
 
 use longspan_proto::ids::{Generation, RoomName, Tenant};
 use longspan_routing::Router;
-use longspan_store::Compare;
 
 use super::{
     Policies,
@@ -11,7 +10,7 @@ use super::{
 };
 use crate::state::{
     DefaultPolicyRequest, RequestError, context::Context, nodes::Nodes, overrides::Overrides,
-    resource::Policy, store::Store,
+    plan::Plan, resource::Policy, store::Store,
 };
 
 impl Policies {
@@ -24,7 +23,7 @@ impl Policies {
         combine(self.by_room.get(room), self.default_policy(&room.tenant))
     }
 
-    /// The policy that a request results in, and the condition under which its class must be stored first, if it must.
+    /// The policy that a request results in, and what has to be stored with it.
     pub fn plan_default_policy(
         &self,
         cx: &Context,
@@ -33,7 +32,7 @@ impl Policies {
         overrides: &Overrides,
         router: &Router,
         request: &DefaultPolicyRequest,
-    ) -> Result<(Policy, Option<Compare>), RequestError> {
+    ) -> Result<(Policy, Plan), RequestError> {
         check_residency(nodes, &request.paths, request.force)?;
         let before = self
             .default_policy(&request.tenant)
@@ -47,9 +46,6 @@ impl Policies {
             paths,
             request.force,
         )?;
-        let condition = paths
-            .as_ref()
-            .and_then(|it| self.class_write_condition(store, router, it.number));
         let policy = Policy {
             is_locked: new_lock(request.paths.lock, before, paths.as_ref())?,
             expiry: None,
@@ -66,7 +62,8 @@ impl Policies {
             is_orphaned: false,
             is_with_room: false,
         };
-        Ok((policy, condition))
+        let class = self.plan_class(store, router, &policy);
+        Ok((policy, class))
     }
 }
 

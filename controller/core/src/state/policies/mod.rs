@@ -215,28 +215,28 @@ impl PoliciesMut<'_> {
             .take(MAX_DELETED)
             .collect();
         for name in names {
-            let key = Key::Policy(name.clone());
+            let key = Key::Policy(name);
             self.store
-                .commit_unaudited(self.cx, Initiator::Policy(name, None), vec![(key, None)]);
+                .commit_unaudited(self.cx, Initiator::Expiry, vec![(key, None)]);
         }
     }
 
     /// Returns whether that changes the room's policy.
     pub fn set(&mut self, name: &RoomName, stored: Option<resource::Policy>) -> bool {
+        let revision = |key| self.store.mirror().get(&key).map(|it| it.revision);
+        // A policy that needs a new class is committed together with it.
+        if let Some(paths) = stored.as_ref().and_then(|it| it.paths.as_ref())
+            && revision(Key::Class(paths.number)) == revision(Key::Policy(name.clone()))
+        {
+            self.policies
+                .class_authors
+                .insert(paths.number, name.tenant.clone());
+        }
         let is_changed = set_entry(&mut self.policies.by_room, name.clone(), stored);
         if is_changed {
             schedule(&mut self.policies.due, self.cx.now.time);
         }
         is_changed
-    }
-
-    /// The store has answered a change. Returns whether relays are sent it at once, and schedules that otherwise.
-    pub fn push_or_schedule(&mut self, is_committed: bool) -> bool {
-        let is_due = is_committed && self.policies.next_push <= self.cx.now.time;
-        if !is_due {
-            schedule(&mut self.policies.due, self.cx.now.time);
-        }
-        is_due
     }
 
     /// The policies of the rooms in each relay's groups, for a push. None: they are withheld.

@@ -8,14 +8,13 @@ use super::{
     Policies, classes::class_number, lock::bounds, residency, scope::check_scope_all, wire_version,
 };
 use crate::state::{
-    Event, Output, PathPolicyChange, PoliciesMut, PolicyRequest, RequestError, RequestId,
-    calls::Initiator,
+    Event, PathPolicyChange, PolicyRequest, RequestError,
     context::Context,
-    key::Key,
     nodes::Nodes,
     overrides::Overrides,
+    plan::{Edit, Plan},
     resource::{self, Expiry, PathPolicy, Retention, Scope},
-    store::{Store, commit::Change},
+    store::Store,
 };
 
 impl Policies {
@@ -80,71 +79,41 @@ impl Policies {
         let next = before.map_or(1, |before| wire_version(before, store.era()).0 + 1);
         Generation(store.wire_revision().max(next))
     }
-}
 
-impl PoliciesMut<'_> {
-    /// Carries out an operator's request.
-    pub fn request(&mut self, id: RequestId, request: PolicyRequest) {
-        match self.policies.new_policy(
-            self.cx,
-            self.store,
-            self.nodes,
-            self.overrides,
-            self.router,
-            &request,
-        ) {
-            Ok(policy) => self.commit_policy(id, request.room, policy),
-            Err(why) => self.cx.output(Output::AnswerPolicy(id, Err(why))),
-        }
-    }
-
-    fn commit_policy(&mut self, id: RequestId, room: RoomName, policy: resource::Policy) {
-        let mut resources = vec![(
-            Key::Policy(room.clone()),
-            Some(longspan_store::encode(&policy)),
-        )];
-        let paths = policy.paths.as_ref();
-        let condition = paths.and_then(|paths| {
-            self.policies
-                .class_write_condition(self.store, self.router, paths.number)
-        });
-        if let Some(paths) = paths.filter(|_| condition.is_some()) {
-            self.policies
-                .class_authors
-                .insert(paths.number, room.tenant.clone());
-            resources.push((
-                Key::Class(paths.number),
-                Some(longspan_store::encode(&paths.class)),
-            ));
-        }
-        let actor = format!("operator {}", policy.owner);
-        let before = self.policies.by_room.get(&room);
-        let was_locked = before.is_some_and(|before| before.is_locked);
+    /// Stores a room's [new policy](Self::new_policy).
+    pub fn plan_policy(
+        &self,
+        store: &Store,
+        router: &Router,
+        room: &RoomName,
+        policy: resource::Policy,
+    ) -> Plan {
+        let was_locked = self
+            .by_room
+            .get(room)
+            .is_some_and(|before| before.is_locked);
         let residency_locked = (policy.is_locked != was_locked).then_some(policy.is_locked);
         let event = match policy.is_reset() {
             true => Event::RoomPolicyReset {
                 room: room.to_string(),
                 residency_locked,
-                reason: policy.reason,
-                owner: policy.owner,
+                reason: policy.reason.clone(),
+                owner: policy.owner.clone(),
             },
             false => Event::RoomPolicySet {
                 room: room.to_string(),
                 retention: policy.retention,
-                paths: policy.paths.map(Into::into),
+                paths: policy.paths.clone().map(Into::into),
                 residency_locked,
-                reason: policy.reason,
-                owner: policy.owner,
+                reason: policy.reason.clone(),
+                owner: policy.owner.clone(),
             },
         };
-        let change = Change {
-            initiator: Initiator::Policy(room, Some(id)),
-            resources,
-            condition,
-            event: Some(event),
-            audit_actor: Some(actor),
-        };
-        self.store.commit(self.cx, change);
+        Plan {
+            record: Some((format!("operator {}", policy.owner), event)),
+            policies: vec![Edit::new(store, room.clone(), Some(policy.clone()))],
+            ..self.plan_class(store, router, &policy)
+        }
     }
 }
 

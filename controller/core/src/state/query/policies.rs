@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use longspan_api::{self as api, RequestedPolicy, RoomPolicy};
 use longspan_proto::ids::{NodeId, RoomName, Tenant};
-use longspan_store::Compare;
 
 use crate::state::{
     DefaultPolicyRequest, PolicyRequest, RequestError, State,
     key::GroupId,
+    plan::Plan,
     policies::cdns::{Cdn, Scope},
     resource::{self, Expiry, Policy},
 };
@@ -44,11 +44,11 @@ pub fn is_broadcast(state: &State, name: &RoomName) -> bool {
     state.policies.is_broadcast(name)
 }
 
-/// The policy that a request results in, and the condition under which its class must be stored first, if it must.
+/// The policy that a request results in, and what has to be stored with it.
 pub fn plan_default_policy(
     state: &State,
     request: &DefaultPolicyRequest,
-) -> Result<(Policy, Option<Compare>), RequestError> {
+) -> Result<(Policy, Plan), RequestError> {
     let (cx, store, nodes) = (&state.cx, &state.store, &state.nodes);
     state
         .policies
@@ -104,6 +104,14 @@ pub fn view_policy(state: &State, name: &RoomName) -> Result<RoomPolicy, Request
     state
         .policies
         .view(nodes, rooms, &state.groups, &state.overrides, name)
+}
+
+/// Changes a room's policy.
+pub fn plan_policy(state: &State, request: &PolicyRequest) -> Result<Plan, RequestError> {
+    let policy = new_policy(state, request)?;
+    Ok(state
+        .policies
+        .plan_policy(&state.store, &state.router, &request.room, policy))
 }
 
 /// The policy that a request results in.

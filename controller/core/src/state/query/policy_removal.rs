@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use longspan_proto::ids::{Room, RoomName, Tenant};
-use longspan_store::{BULK, Txn, Write, encode};
+use longspan_store::BULK;
 
 use super::groups::group_of_room;
 pub use crate::state::policies::expiry::DueResidency;
 use crate::state::{
     State,
-    key::Key,
+    plan::{Edit, Plan},
     resource::{Expiry, Policy, Retention, Scope},
 };
 
-/// The next transaction that removes a tenant's room policies, and its rooms. None: they are removed.
-pub fn plan_policy_removal(state: &State, tenant: &Tenant) -> Option<(Txn, Vec<RoomName>)> {
+/// The next transaction that removes a tenant's room policies. None: they are removed.
+pub fn plan_policy_removal(state: &State, tenant: &Tenant) -> Option<Plan> {
     let own = state.policies.by_room().keys();
     let own = own.filter(|name| name.tenant == *tenant);
     let rooms = state.rooms.of_tenant(tenant).map(|(name, _)| name);
@@ -33,7 +33,7 @@ pub fn plan_policy_erasure(
     tenant: &Tenant,
     room: Option<&Room>,
     before_ms: u64,
-) -> Option<(Txn, Vec<RoomName>)> {
+) -> Option<Plan> {
     let erased = state.policies.by_room().iter().filter(|(name, policy)| {
         name.tenant == *tenant
             && room.is_none_or(|room| name.room == *room && !policy.is_locked)
@@ -43,38 +43,34 @@ pub fn plan_policy_erasure(
     plan_removals(
         state,
         erased.map(|(name, _)| {
-            let key = Key::Policy(name.clone()).to_string();
-            let write = match group_of_room(state, name) {
-                Some(_) => Write::put(key, encode(&reset_policy(state, name, "it was erased"))),
-                None => Write::Delete(key),
-            };
-            (name, write)
+            (
+                name,
+                group_of_room(state, name).map(|_| reset_policy(state, name, "it was erased")),
+            )
         }),
     )
 }
 
+/// Each room has its new policy, or none.
 fn plan_removals<'a>(
     state: &State,
-    removals: impl Iterator<Item = (&'a RoomName, Write)>,
-) -> Option<(Txn, Vec<RoomName>)> {
-    let (mut txn, mut changed) = (Txn::default(), Vec::new());
-    for (name, write) in removals.take(BULK) {
-        let key = Key::Policy(name.clone());
-        txn.compares.push(state.store.unchanged(&key));
-        txn.writes.push(write);
-        changed.push(name.clone());
-    }
-    (!changed.is_empty()).then_some((txn, changed))
+    removals: impl Iterator<Item = (&'a RoomName, Option<Policy>)>,
+) -> Option<Plan> {
+    let edits = removals.map(|(name, policy)| Edit::new(&state.store, name.clone(), policy));
+    let policies = Vec::from_iter(edits.take(BULK));
+    (!policies.is_empty()).then(|| Plan {
+        policies,
+        ..Plan::default()
+    })
 }
 
 /// Relays keep the settings of a policy that only disappears, so that of a room with a log is reset first. A
-/// residency that binds the log stays, also if it is the tenant's default.
-fn policy_removal(state: &State, name: &RoomName) -> Option<Write> {
+/// residency that binds the log stays, also if it is the tenant's default. Returns what is left, unless it is removed already.
+fn policy_removal(state: &State, name: &RoomName) -> Option<Option<Policy>> {
     let (rooms, policies) = (&state.rooms, &state.policies);
-    let key = Key::Policy(name.clone()).to_string();
     let own = policies.by_room().get(name);
     if rooms.get(name).is_none_or(|room| room.group.is_none()) {
-        return own.map(|_| Write::Delete(key));
+        return own.map(|_| None);
     }
     let paths = policies
         .path_policy_of(name)
@@ -88,7 +84,7 @@ fn policy_removal(state: &State, name: &RoomName) -> Option<Write> {
         paths,
         ..reset_policy(state, name, "its tenant was removed")
     };
-    (!is_removed).then(|| Write::put(key, encode(&rest)))
+    (!is_removed).then_some(Some(rest))
 }
 
 fn reset_policy(state: &State, name: &RoomName, reason: &str) -> Policy {
@@ -122,7 +118,7 @@ pub fn due_residencies(state: &State) -> Vec<DueResidency> {
 }
 
 /// Deletes these policies, but renews those whose rooms have data (`true`). At most [`BULK`].
-pub fn plan_residency_expiry(state: &State, checked: &[(DueResidency, bool)]) -> Option<Txn> {
+pub fn plan_residency_expiry(state: &State, checked: &[(DueResidency, bool)]) -> Option<Plan> {
     let writes = checked.iter().filter_map(|(due, has_data)| {
         let renewed = Policy {
             expiry: Some(Expiry {
@@ -131,14 +127,9 @@ pub fn plan_residency_expiry(state: &State, checked: &[(DueResidency, bool)]) ->
             }),
             ..still_due(state, due)?.clone()
         };
-        let key = Key::Policy(due.room.clone()).to_string();
-        let write = match has_data {
-            true => Write::put(key, encode(&renewed)),
-            false => Write::Delete(key),
-        };
-        Some((&due.room, write))
+        Some((&due.room, has_data.then_some(renewed)))
     });
-    plan_removals(state, writes).map(|(txn, _)| txn)
+    plan_removals(state, writes)
 }
 
 /// The policy, unless it has changed or its room has come back since the sweep.

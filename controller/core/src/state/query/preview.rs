@@ -1,4 +1,4 @@
-//! What an override would change, before an operator asks for it.
+//! An operator's request for an override: its plan, and what it would change.
 
 use longspan_api::{Impact, OverridePreview, PathChange, StreamChanges};
 use longspan_routing::{HOLD, Router};
@@ -11,8 +11,51 @@ use super::{
     relay_drain::region_drain_warning,
 };
 use crate::state::{
-    Now, OverrideAction, OverrideRequest, RequestError, State, key::Target, resource::OverrideKind,
+    Event, Now, OverrideAction, OverrideRequest, RequestError, State,
+    key::{Key, Target},
+    plan::{Edit, Plan},
+    resource::{Override, OverrideKind},
 };
+
+/// Sets or ends an override. None: there is nothing to end.
+pub fn plan_override(
+    state: &State,
+    request: &OverrideRequest,
+) -> Result<Option<Plan>, RequestError> {
+    let (cx, store) = (&state.cx, &state.store);
+    let Some(new) = state
+        .overrides
+        .check(cx, store, &state.nodes, &state.router, request)?
+    else {
+        return Ok(None);
+    };
+    let stored = |target| store.decoded::<Override>(&Key::Override(target));
+    let event = match &new {
+        Some(new) => Event::OverrideSet {
+            target: request.subject(),
+            kind: new.kind.clone().into(),
+            reason: request.reason.clone(),
+            owner: request.owner.clone(),
+            until_ms: new.until_ms,
+        },
+        None => Event::OverrideEnded {
+            target: request.subject(),
+            kind: request
+                .targets()
+                .into_iter()
+                .find_map(stored)
+                .map(|before| before.kind.into()),
+            reason: request.reason.clone(),
+            owner: request.owner.clone(),
+        },
+    };
+    let edit = |target| Edit::new(store, target, new.clone());
+    Ok(Some(Plan {
+        overrides: request.targets().into_iter().map(edit).collect(),
+        record: Some((format!("operator {}", request.owner), event)),
+        ..Plan::default()
+    }))
+}
 
 /// What an override would change. Fails as the request itself would.
 pub fn preview_override(

@@ -1,4 +1,4 @@
-//! Changes of resources that no lease holds: overrides, policies, rooms, placement groups.
+//! Changes of resources that no lease holds: rooms, members, placement groups, and what has expired.
 //!
 //! Each of these modules checks its own rules and names the new resources. [`Store::commit`] writes them in one
 //! transaction, which fails if this controller no longer leads or if a resource was changed since it was read.
@@ -95,7 +95,7 @@ impl Store {
 }
 
 /// Why an operator's change was not committed: `subject` "was changed" or "is moved".
-pub(crate) fn refusal(why: Error, subject: impl Display, change: &str) -> RequestError {
+pub fn refusal(why: Error, subject: impl Display, change: &str) -> RequestError {
     match why {
         Error::Conflict => RequestError::Conflict(format!(
             "{subject} was modified concurrently; check its state and retry"
@@ -129,5 +129,5 @@ pub(crate) fn answer_change(
     change: &str,
 ) -> Output {
     let answer = result.map_err(|why| refusal(why, subject, change));
-    Output::AnswerOverride(id, answer.map(|()| true))
+    Output::AnswerChange(id, answer.map(|()| true))
 }

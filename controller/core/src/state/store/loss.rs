@@ -446,7 +446,7 @@ impl StoreMut<'_> {
                 );
             }
         };
-        self.cx.output(Output::AnswerOverride(id, answer));
+        self.cx.output(Output::AnswerChange(id, answer));
     }
 
     /// Returns whether the era is new.

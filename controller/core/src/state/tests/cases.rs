@@ -480,33 +480,8 @@ fn links_from_unknown_nodes_are_ignored() {
 #[test]
 fn operators_learn_that_an_outcome_was_lost_with_the_store() {
     let (mut world, ..) = groups::led_groups();
-    let [cordon_id, policy_id, move_id] = [(); 3].map(|()| world.next_id());
+    let move_id = world.next_id();
     let (name, reason, owner) = (room("class"), "new disks".to_owned(), "ann".to_owned());
-    let cordon = OverrideRequest {
-        target: Target::Node(node("hk-relay-1")),
-        action: OverrideAction::Set(resource::OverrideKind::Cordon),
-        reason: reason.clone(),
-        owner: owner.clone(),
-        ttl: None,
-        force: false,
-        both: false,
-    };
-    world.input(0, Input::Override(cordon_id, cordon));
-    let messages = resource::Retention {
-        messages: Some(5),
-        ..resource::Retention::default()
-    };
-    let request = PolicyRequest {
-        room: name.clone(),
-        retention: Some(messages),
-        paths: PathPolicyChange::default(),
-        force: false,
-        reason: reason.clone(),
-        owner: owner.clone(),
-        is_with_room: false,
-        is_from_app: false,
-    };
-    world.input(0, Input::SetPolicy(policy_id, request));
     let request = MoveRequest {
         room: name,
         to: MoveTarget::Any,
@@ -514,24 +489,14 @@ fn operators_learn_that_an_outcome_was_lost_with_the_store() {
         owner,
     };
     world.input(0, Input::MoveRoom(move_id, request));
-    // Another call notices the loss, and the store is back before these calls have failed.
+    // Another call notices the loss, and the store is back before this call has failed.
     world.input(0, Input::StoreLost("it is full".into()));
     world.lead(0, false);
-    let controller = &mut world.controllers[0];
-    let cordon = controller.override_answers.remove(&cordon_id);
-    let policy = controller.policy_answers.remove(&policy_id);
-    let started = controller.move_answers.remove(&move_id);
-    let answers = [
-        cordon.map(|answer| answer.map(drop)),
-        policy.map(|answer| answer.map(drop)),
-        started.map(|answer| answer.map(drop)),
-    ];
-    for answer in answers {
-        let Some(Err(RequestError::Unavailable(why))) = answer else {
-            panic!("{answer:?}");
-        };
-        assert!(why.contains("unknown whether"), "{why}");
-    }
+    let answer = world.controllers[0].move_answers.remove(&move_id);
+    let Some(Err(RequestError::Unavailable(why))) = answer else {
+        panic!("{answer:?}");
+    };
+    assert!(why.contains("unknown whether"), "{why}");
 }
 
 #[test]

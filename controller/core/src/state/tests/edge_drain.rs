@@ -43,13 +43,10 @@ fn drain() -> OverrideAction {
 }
 
 fn set(world: &mut World, change: OverrideRequest) -> Result<bool, RequestError> {
-    let id = world.next_id();
-    world.input(0, Input::Override(id, change));
-    world.settle();
-    let answer = world.controllers[0].override_answers.remove(&id);
+    let answer = world.set_override(0, &change);
     // The directory is sent after a delay.
     world.advance(Duration::from_millis(100));
-    answer.expect("a change is answered")
+    answer
 }
 
 /// Whether a node drains and is cordoned, and the remaining ms, in the directory that was last sent.

@@ -105,7 +105,7 @@ fn a_drain_or_a_revocation_stops_what_nothing_can_take_over() {
 fn a_drained_relay_cannot_take_over_from_another_one() {
     let (mut world, _) = class();
     let mut drain = |relay| {
-        let (id, target) = (world.next_id(), Target::Node(node(relay)));
+        let target = Target::Node(node(relay));
         let request = OverrideRequest {
             target,
             action: OverrideAction::Set(resource::OverrideKind::Drain { deadline_ms: 0 }),
@@ -116,8 +116,7 @@ fn a_drained_relay_cannot_take_over_from_another_one() {
             both: false,
         };
         let impact = query::drain_impact(world.state(), &request.target);
-        world.input(0, Input::Override(id, request));
-        world.settle();
+        let _ = world.set_override(0, &request);
         impact.is_some()
     };
     let stops = ["hk-relay-1", "sg-relay-1", "jp-relay-1"].map(&mut drain);

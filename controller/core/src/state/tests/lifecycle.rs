@@ -43,12 +43,7 @@ fn set_policy(world: &mut World, name: &str, is_with_room: bool) {
         is_with_room,
         ..policy_request(name, within(&[b"CN"]))
     };
-    let id = world.next_id();
-    world.input(0, Input::SetPolicy(id, request));
-    world.settle();
-    world.controllers[0].policy_answers[&id]
-        .as_ref()
-        .expect("it is set");
+    world.set_policy(0, &request).expect("it is set");
 }
 
 /// Lets days pass, and then enough sweeps for any backlog.
@@ -69,9 +64,8 @@ fn expire_residencies(world: &mut World) {
         let checked = batch
             .iter()
             .map(|due| (due.clone(), due.room == room("archived")));
-        let txn = query::plan_residency_expiry(world.state(), &Vec::from_iter(checked));
-        world.engine.commit(&txn.unwrap()).unwrap();
-        world.settle();
+        let plan = query::plan_residency_expiry(world.state(), &Vec::from_iter(checked));
+        world.commit(0, &plan.unwrap()).unwrap();
     }
 }
 
@@ -121,9 +115,7 @@ fn policies_that_set_only_the_mode_go_at_once_and_do_not_hold_up_the_others() {
             is_with_room: true,
             ..policy_request(&format!("class-{n}"), lecture)
         };
-        let id = world.next_id();
-        world.input(0, Input::SetPolicy(id, request));
-        world.settle();
+        world.set_policy(0, &request).unwrap();
     }
     world.at += Duration::from_secs(61);
     world.input(0, Input::Time);

@@ -23,7 +23,7 @@ pub fn change(world: &mut World, id: &str, action: MembershipAction) -> Result<b
     };
     world.input(0, Input::Membership(request, asked));
     world.settle();
-    let answer = world.controllers[0].override_answers.remove(&request);
+    let answer = world.controllers[0].change_answers.remove(&request);
     answer.expect("the request is answered")
 }
 

@@ -47,9 +47,13 @@ use longspan_topology::{
     routes::Routes,
 };
 
-use super::{key::Target, *};
+use super::{
+    key::Target,
+    plan::{Collections, Plan},
+    *,
+};
 use longspan_store::{
-    self as store, Error, LeaseId, Revision, Txn, Write, embedded::engine::Engine,
+    self as store, Error, LeaseId, Revision, Transaction, Txn, Write, embedded::engine::Engine,
 };
 
 pub fn node(name: &str) -> NodeId {
@@ -155,10 +159,9 @@ pub struct Controller {
     /// The last revision that its watch has delivered.
     watched: Revision,
     pub claim_answers: BTreeMap<RequestId, Result<Granted, ClaimError>>,
-    pub override_answers: BTreeMap<RequestId, Result<bool, RequestError>>,
+    pub change_answers: BTreeMap<RequestId, Result<bool, RequestError>>,
     pub trace_answers: BTreeMap<RequestId, Option<RoomTrace>>,
     pub move_answers: BTreeMap<RequestId, Result<MoveStarted, RequestError>>,
-    pub policy_answers: BTreeMap<RequestId, Result<RoomPolicy, RequestError>>,
     pub audit: Vec<serde_json::Value>,
     pub pushed: BTreeMap<Conn, Vec<to_node::Message>>,
     pub closed: BTreeMap<Conn, CloseReason>,
@@ -229,10 +232,9 @@ impl World {
             results: VecDeque::new(),
             watched: 0,
             claim_answers: BTreeMap::new(),
-            override_answers: BTreeMap::new(),
+            change_answers: BTreeMap::new(),
             trace_answers: BTreeMap::new(),
             move_answers: BTreeMap::new(),
-            policy_answers: BTreeMap::new(),
             audit: Vec::new(),
             pushed: BTreeMap::new(),
             closed: BTreeMap::new(),
@@ -533,13 +535,52 @@ impl World {
             .collect()
     }
 
-    /// Removes the room policies of the default tenant, as the platform does.
+    /// Commits a controller's plan, as the platform does.
+    pub fn commit(&mut self, index: usize, plan: &Plan) -> Result<(), RequestError> {
+        let mut tx = Transaction::default();
+        Collections::detached().write(&mut tx, plan).unwrap();
+        let Txn { compares, writes } = tx.take();
+        let txn = self.controllers[index].state.store.fenced(compares, writes);
+        self.make(StoreCall::Commit(txn))
+            .map_err(|why| refusal(why, "it", "was changed"))?;
+        let record = plan.record.iter();
+        let record = record.map(|(actor, what)| serde_json::json!({"actor": actor, "what": what}));
+        self.controllers[index].audit.extend(record);
+        self.settle();
+        self.advance(Duration::ZERO);
+        Ok(())
+    }
+
+    /// Returns whether it was a change.
+    pub fn set_override(
+        &mut self,
+        index: usize,
+        request: &OverrideRequest,
+    ) -> Result<bool, RequestError> {
+        self.input(index, Input::Time);
+        match query::plan_override(&self.controllers[index].state, request)? {
+            Some(plan) => self.commit(index, &plan).map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    pub fn set_policy(
+        &mut self,
+        index: usize,
+        request: &PolicyRequest,
+    ) -> Result<RoomPolicy, RequestError> {
+        self.input(index, Input::Time);
+        let plan = query::plan_policy(&self.controllers[index].state, request)?;
+        self.commit(index, &plan)?;
+        query::view_policy(&self.controllers[index].state, &request.room)
+    }
+
+    /// Removes the room policies of the default tenant.
     pub fn remove_policies(&mut self) {
         let tenant = Tenant::default_tenant();
-        let (txn, _) = query::plan_policy_removal(self.state(), &tenant).expect("a policy");
-        self.engine.commit(&txn).unwrap();
-        self.settle();
-        assert_eq!(query::plan_policy_removal(self.state(), &tenant), None);
+        let plan = query::plan_policy_removal(self.state(), &tenant).expect("a policy");
+        self.commit(0, &plan).unwrap();
+        assert!(query::plan_policy_removal(self.state(), &tenant).is_none());
     }
 
     pub fn state(&self) -> &State {
@@ -600,18 +641,14 @@ impl Controller {
                     let before = self.claim_answers.insert(id, answer);
                     assert!(before.is_none(), "one answer per claim");
                 }
-                Output::AnswerOverride(id, answer) => {
-                    self.override_answers.insert(id, answer);
+                Output::AnswerChange(id, answer) => {
+                    self.change_answers.insert(id, answer);
                 }
                 Output::AnswerTrace(id, answer) => {
                     self.trace_answers.insert(id, answer.map(|trace| *trace));
                 }
                 Output::AnswerMove(id, answer) => {
                     let before = self.move_answers.insert(id, answer);
-                    assert!(before.is_none(), "one answer per request");
-                }
-                Output::AnswerPolicy(id, answer) => {
-                    let before = self.policy_answers.insert(id, answer);
                     assert!(before.is_none(), "one answer per request");
                 }
                 Output::Event(event) => self.events.push(event),

@@ -40,19 +40,7 @@ fn drain() -> OverrideAction {
 }
 
 fn change(world: &mut World, change: OverrideRequest) -> Result<bool, RequestError> {
-    change_at(world, 0, change)
-}
-
-fn change_at(
-    world: &mut World,
-    index: usize,
-    change: OverrideRequest,
-) -> Result<bool, RequestError> {
-    let id = world.next_id();
-    world.input(index, Input::Override(id, change));
-    world.settle();
-    let answer = world.controllers[index].override_answers.remove(&id);
-    answer.expect("a change is answered")
+    world.set_override(0, &change)
 }
 
 fn state_of(world: &World, index: usize, id: &str) -> String {
@@ -96,8 +84,8 @@ fn drain_is_audited_and_survives_a_takeover() {
     world.join_at(second, "hk-relay-1", 1, hk);
     assert_eq!(state_of(&world, second, "hk-relay-1"), "draining");
     let back = request(of_node("hk-relay-1"), OverrideAction::Undrain, None);
-    assert_eq!(change_at(&mut world, second, back.clone()), CHANGED);
-    assert_eq!(change_at(&mut world, second, back), UNCHANGED);
+    assert_eq!(world.set_override(second, &back.clone()), CHANGED);
+    assert_eq!(world.set_override(second, &back), UNCHANGED);
     assert!(!world.keys().contains(&key));
     assert_eq!(state_of(&world, second, "hk-relay-1"), "up");
 }
@@ -229,29 +217,25 @@ fn conflicting_change_or_lost_store_changes_nothing() {
         OverrideAction::Set(OverrideKind::Cordon),
         None,
     );
-    let (first, second) = (world.next_id(), world.next_id());
-    world.input(0, Input::Override(first, cordon.clone()));
     let drain = request(of_node("hk-relay-1"), drain(), None);
-    world.input(0, Input::Override(second, drain));
-    world.settle();
-    assert_eq!(world.controllers[0].override_answers[&first], CHANGED);
-    let answer = &world.controllers[0].override_answers[&second];
+    let [first, second] =
+        [cordon, drain].map(|it| query::plan_override(world.state(), &it).unwrap().unwrap());
+    world.commit(0, &first).unwrap();
+    let answer = &world.commit(0, &second);
     assert!(
         matches!(answer, Err(RequestError::Conflict(why)) if why.contains("modified concurrently")),
         "{answer:?}"
     );
     assert_eq!(state_of(&world, 0, "hk-relay-1"), "cordoned");
 
-    let lost = world.next_id();
     let uncordon = request(of_node("hk-relay-1"), OverrideAction::Uncordon, None);
-    world.input(0, Input::Override(lost, uncordon.clone()));
-    world.lose(0, false);
-    world.answer(0);
-    let answer = &world.controllers[0].override_answers[&lost];
+    world.store_cut = true;
+    let answer = &change(&mut world, uncordon.clone());
     assert!(
         matches!(answer, Err(RequestError::Unavailable(why)) if why.contains("unknown whether")),
         "{answer:?}"
     );
+    world.input(0, Input::StoreLost("cut".into()));
     let answer = change(&mut world, uncordon);
     assert!(
         matches!(answer, Err(RequestError::Unavailable(_))),

@@ -30,23 +30,13 @@ pub fn policy_request(name: &str, paths: PathPolicyChange) -> PolicyRequest {
     }
 }
 
-fn start_request(world: &mut World, at: usize, name: &str, paths: PathPolicyChange) -> RequestId {
-    let id = world.next_id();
-    let request = policy_request(name, paths);
-    world.input(at, Input::SetPolicy(id, request));
-    id
-}
-
 pub fn request(
     world: &mut World,
     at: usize,
     name: &str,
     paths: PathPolicyChange,
 ) -> Result<RoomPolicy, RequestError> {
-    let id = start_request(world, at, name, paths);
-    world.settle();
-    let answer = world.controllers[at].policy_answers.remove(&id);
-    answer.expect("an answer")
+    world.set_policy(at, &policy_request(name, paths))
 }
 
 fn class(view: RoomPolicy) -> u8 {
@@ -172,12 +162,13 @@ fn policy_class_keeps_its_number_after_a_takeover() {
 #[test]
 fn concurrent_new_classes_do_not_share_a_number() {
     let (mut world, ..) = led_groups();
-    let first = start_request(&mut world, 0, "one", within(&[b"SG"]));
-    let second = start_request(&mut world, 0, "two", within(&[b"CN"]));
-    world.settle();
-    let kept = &mut world.controllers[0].policy_answers;
-    assert_eq!(class(kept.remove(&first).unwrap().unwrap()), 1);
-    let refused = kept.remove(&second).unwrap().unwrap_err();
+    let requests = [
+        policy_request("one", within(&[b"SG"])),
+        policy_request("two", within(&[b"CN"])),
+    ];
+    let [first, second] = requests.map(|it| query::plan_policy(world.state(), &it).unwrap());
+    world.commit(0, &first).unwrap();
+    let refused = world.commit(0, &second).unwrap_err();
     assert!(
         matches!(&refused, RequestError::Conflict(why) if why.contains("retry")),
         "{refused:?}"
@@ -250,9 +241,7 @@ fn on_a_large_backbone_only_the_modes_of_finished_classes_are_deleted() {
             is_with_room: true,
             ..policy_request(name, paths.clone())
         };
-        let id = world.next_id();
-        world.input(0, Input::SetPolicy(id, request));
-        world.settle();
+        world.set_policy(0, &request).unwrap();
     };
     create(&mut world, "brief", &lecture, Some(1));
     create(&mut world, "confined", &within(&[b"CN"]), None);

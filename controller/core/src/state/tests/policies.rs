@@ -25,8 +25,7 @@ fn request_at(
     index: usize,
     name: &str,
     retention: Option<Retention>,
-) -> RequestId {
-    let id = world.next_id();
+) -> Result<RoomPolicy, RequestError> {
     let request = PolicyRequest {
         room: room(name),
         retention,
@@ -37,24 +36,20 @@ fn request_at(
         is_with_room: false,
         is_from_app: false,
     };
-    world.input(index, Input::SetPolicy(id, request));
-    world.settle();
-    id
+    world.set_policy(index, &request)
 }
 
 fn request(world: &mut World, name: &str, retention: Option<Retention>) -> RoomPolicy {
-    let id = request_at(world, 0, name, retention);
-    let answer = world.controllers[0].policy_answers.remove(&id);
-    answer.expect("an answer").expect("it is taken")
+    request_at(world, 0, name, retention).expect("it is taken")
 }
 
-fn refused(world: &mut World, index: usize, id: RequestId) -> String {
-    match world.controllers[index].policy_answers.remove(&id) {
-        Some(Err(
+fn refused(answer: Result<RoomPolicy, RequestError>) -> String {
+    match answer {
+        Err(
             RequestError::Refused(why)
             | RequestError::Conflict(why)
             | RequestError::Unavailable(why),
-        )) => why,
+        ) => why,
         other => panic!("{other:?}"),
     }
 }
@@ -293,14 +288,12 @@ fn policy_survives_a_takeover() {
     }
     assert_eq!(policies_sent(&world, next, relay)[0].word, first.0);
     // The store refuses the changes of the deposed controller.
-    let id = request_at(&mut world, 0, "class", Some(messages(99)));
-    let why = refused(&mut world, 0, id);
+    let why = refused(request_at(&mut world, 0, "class", Some(messages(99))));
     assert!(why.contains("modified concurrently"), "{why}");
     assert_eq!(version(view(&world, next, "class")), Some(first));
     // The new leader's policies have higher versions.
-    let id = request_at(&mut world, next, "class", Some(messages(20)));
-    let taken = world.controllers[next].policy_answers.remove(&id);
-    let taken = taken.expect("an answer").expect("it is taken");
+    let taken = request_at(&mut world, next, "class", Some(messages(20)));
+    let taken = taken.expect("it is taken");
     assert!(version(taken) > Some(first));
     let list = policies_sent(&world, next, relay);
     assert_eq!(list[0].keep.unwrap().messages, Some(20));
@@ -322,16 +315,14 @@ fn policy_is_refused_without_store_or_above_the_limit() {
     let (mut world, _, _, _) = led_groups();
     world.store_cut = true;
     world.input(0, Input::StoreLost("it is full".into()));
-    let id = request_at(&mut world, 0, "class", Some(messages(10)));
-    let why = refused(&mut world, 0, id);
+    let why = refused(request_at(&mut world, 0, "class", Some(messages(10))));
     assert!(why.contains("it is full"), "{why}");
     world.store_cut = false;
     world.lead(0, true);
     world.settle();
     world.controllers[0].state.cx.limits.policies = 1;
     request(&mut world, "class", Some(messages(10)));
-    let id = request_at(&mut world, 0, "other", Some(messages(10)));
-    let why = refused(&mut world, 0, id);
+    let why = refused(request_at(&mut world, 0, "other", Some(messages(10))));
     assert!(why.contains("the limit of 1 room policies"), "{why}");
     request(&mut world, "class", Some(messages(20)));
 }

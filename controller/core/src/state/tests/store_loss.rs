@@ -21,7 +21,7 @@ pub fn recover(world: &mut World, index: usize, subject: Recovered) -> Result<bo
     );
     world.settle();
     world.controllers[index]
-        .override_answers
+        .change_answers
         .remove(&id)
         .expect("an answer")
 }

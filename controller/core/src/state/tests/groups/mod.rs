@@ -120,7 +120,6 @@ fn view(world: &World, index: usize, id: GroupId) -> api::Group {
 }
 
 fn set_override(world: &mut World, target: &str, action: OverrideAction) {
-    let id = world.next_id();
     let change = OverrideRequest {
         target: Target::Node(node(target)),
         action,
@@ -130,9 +129,7 @@ fn set_override(world: &mut World, target: &str, action: OverrideAction) {
         force: false,
         both: false,
     };
-    world.input(0, Input::Override(id, change));
-    world.settle();
-    assert!(world.controllers[0].override_answers[&id].is_ok());
+    world.set_override(0, &change).unwrap();
 }
 
 const DRAIN: OverrideAction = OverrideAction::Set(OverrideKind::Drain { deadline_ms: 0 });
