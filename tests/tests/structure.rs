@@ -443,7 +443,7 @@ const PURE: &[&str] = &[
     "edge/recording/src/pages.rs",
     "edge/recording/src/playlist.rs",
     "controller/platform/src/jobs/placement.rs",
-    "controller/platform/src/recordings/deck.rs",
+    "controller/platform/src/decks/deck.rs",
     "controller/platform/src/recordings/publications.rs",
     "controller/platform/src/recordings/recording.rs",
     "controller/platform/src/recordings/finishing.rs",

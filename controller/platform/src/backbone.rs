@@ -4,10 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, FutureExt, join_all};
 use longspan_api::{Applied, UnreachedEdge};
-use longspan_core::state::{Keys, State};
+use longspan_core::state::{
+    Keys, State,
+    jobs::{RoomActivity, room_activity},
+};
 use longspan_proto::{
     control::{SnapshotEntry, answer::Reply, query},
-    ids::NodeId,
+    ids::{NodeId, RoomName},
 };
 use longspan_store::{self as store, Revision};
 use tokio::{
@@ -91,7 +94,13 @@ impl Backbone {
         self.read(Request::Inspect, read).await
     }
 
-    /// The same for explanations and previews of routes, which wait for a computation in progress.
+    /// The activity in a room.
+    pub(crate) async fn activity(&self, room: &RoomName) -> Result<RoomActivity, Error> {
+        let name = room.clone();
+        self.inspect(move |state| room_activity(state, &name)).await
+    }
+
+    /// Reads the state for explanations and previews of routes, which wait for a computation in progress.
     pub async fn inspect_routes<T: Send + 'static>(
         &self,
         read: impl FnOnce(&State) -> T + Send + 'static,

@@ -9,7 +9,7 @@
 //! * `preparation`: keeps the logs of classes that are still to come. `generations`: deletes those of past streams.
 //! * [`classes`]: each use of a room, with its attendance; [`database`]: where history goes.
 //! * [`erasures`]: erases tenants, rooms and participants at all nodes.
-//! * [`jobs`]: assigns work to edges; [`recordings`], [`restreams`]: such work.
+//! * [`jobs`]: assigns work to edges; [`recordings`], [`decks`], [`restreams`]: such work; [`stores`]: where it is kept.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
 //! * [`capacity`]: the edges that regions need. [`version`]: the backbone's version.
 //! * [`telemetry`]: reads it from the nodes; [`residency`]: where a room's data has been.
@@ -27,6 +27,7 @@ pub mod cdns;
 pub mod classes;
 mod context;
 pub mod database;
+pub mod decks;
 pub mod enrolment;
 pub mod erasures;
 mod error;
@@ -53,6 +54,7 @@ pub mod routing;
 mod secrets;
 mod services;
 mod shared_settings;
+pub mod stores;
 pub mod stream_keys;
 pub mod telemetry;
 mod tenant_defaults;

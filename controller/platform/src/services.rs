@@ -15,6 +15,7 @@ use crate::{
     classes::Classes,
     context::{Context, Settings},
     database::Database,
+    decks::Decks,
     enrolment::{self, Members},
     erasures::Erasures,
     events::RoomLogs,
@@ -25,10 +26,11 @@ use crate::{
     loads,
     metering::Metering,
     participants::Participants,
-    recordings::{Decks, Recordings},
+    recordings::Recordings,
     restreams::Restreams,
     rooms::Rooms,
     routing::Routing,
+    stores::Stores,
     stream_keys::StreamKeys,
     tenant_defaults::TenantDefaults,
     tenants::Tenants,
@@ -57,6 +59,7 @@ pub struct Services {
     pub webhooks: Webhooks,
     pub classes: Classes,
     pub logs: RoomLogs,
+    pub stores: Stores,
     pub recordings: Recordings,
     pub decks: Decks,
     pub restreams: Restreams,
@@ -87,8 +90,9 @@ impl Services {
         let rooms = Rooms::new(&cx);
         let webhooks = Webhooks::new(&cx, &tenants, keys.secrets());
         let classes = Classes::new(&cx, &tenants, &erasures);
+        let stores = Stores::new(&cx, &board);
         let recordings = Recordings::new(
-            &cx, &tenants, &erasures, &rooms, &webhooks, &classes, &board,
+            &cx, &tenants, &erasures, &rooms, &webhooks, &classes, &board, &stores,
         );
         Services {
             routing: Routing(cx.clone()),
@@ -98,7 +102,7 @@ impl Services {
             capacity: Capacity::new(&cx, &recordings, &members.tokens),
             cdns: Cdns::new(&cx, &tenants),
             logs: RoomLogs::new(&cx, &rooms, &webhooks, &classes, &erasures),
-            decks: Decks(recordings.clone()),
+            decks: recordings.decks.clone(),
             restreams: Restreams::new(&cx, &tenants, &webhooks, &board),
             transcodes: Transcodes::new(&cx, &board),
             metering: Metering::new(&cx, &erasures, &tenants, &recordings),
@@ -116,6 +120,7 @@ impl Services {
             rooms,
             webhooks,
             classes,
+            stores,
             recordings,
             board,
         }
@@ -165,6 +170,7 @@ impl Services {
                 self.recordings.apply_retention(),
                 self.recordings.publish_rules(),
                 self.decks.expire(),
+                self.remove_retired_stores(),
                 jobs.run(),
                 webhooks::dispatch([
                     self.logs.deliveries(),

@@ -79,7 +79,7 @@ pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Repl
     }
     let removed = change(&app, &node, MembershipAction::Remove, body).await?;
     if removed.changed {
-        services.recordings.forget_edge(&id).await?;
+        services.stores.forget_edge(&id).await?;
     }
     Ok(removed)
 }

@@ -264,7 +264,7 @@ pub async fn set_recording_policy(
 /// The key for `after` is `name`.
 #[utoipa::path(get, path = "/recording-stores", params(PageQuery), responses((status = OK, body = Vec<RecordingStore>)))]
 pub async fn list_recording_stores(app: Call, paging: Paging) -> Reply<Vec<RecordingStore>> {
-    let stores = app.services()?.recordings.stores().await?;
+    let stores = app.services()?.stores.list().await?;
     Ok(Json(paging.cut(stores, |store| store.name.clone())))
 }
 
@@ -278,9 +278,7 @@ pub async fn set_recording_store(
     Body(body): Body<RecordingStoreRequest>,
 ) -> Reply<TestedRecordingStore> {
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
-    Ok(Json(
-        app.services()?.recordings.set_store(&body, &author).await?,
-    ))
+    Ok(Json(app.services()?.set_store(&body, &author).await?))
 }
 
 /// Remove a store that has no recordings
@@ -293,9 +291,6 @@ pub async fn remove_recording_store(
 ) -> Reply<RecordingStore> {
     let author = author(&app, &body)?;
     Ok(Json(
-        app.services()?
-            .recordings
-            .remove_store(&path.name, &author)
-            .await?,
+        app.services()?.remove_store(&path.name, &author).await?,
     ))
 }

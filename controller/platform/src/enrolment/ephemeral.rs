@@ -56,7 +56,7 @@ impl Members {
             }
         }
         for edge in forget_gone(&self.cx.leader, lifetime, unix_ms(), &kept).await? {
-            recordings.forget_edge(&edge).await?;
+            recordings.stores.forget_edge(&edge).await?;
         }
         Ok(())
     }

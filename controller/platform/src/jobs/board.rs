@@ -3,10 +3,14 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use longspan_api::LimitUsage;
-use longspan_core::state::{Conn, jobs::JobEdge, query};
+use longspan_core::state::{
+    Conn,
+    jobs::{JobEdge, RoomActivity},
+    query,
+};
 use longspan_proto::{
     control::{Job, Jobs, answer::Reply, job::Task, query::Request},
-    ids::NodeId,
+    ids::{NodeId, RoomName},
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -79,6 +83,16 @@ impl Board {
             self.wake();
             sleep(REPORT_CHECK).await;
         }
+    }
+
+    /// The activity in a room, for a request that then chooses an edge: it waits for the reports of new ones.
+    pub async fn settled_activity(
+        &self,
+        backbone: &Backbone,
+        room: &RoomName,
+    ) -> Result<RoomActivity, Error> {
+        self.await_reports(backbone).await?;
+        backbone.activity(room).await
     }
 
     /// Whether the report of an edge is up to date; with `is_strict`, whether it has come

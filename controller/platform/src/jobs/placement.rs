@@ -146,3 +146,30 @@ pub fn explain_by<'a>(edges: &'a Edges, obstacle: impl Fn(&'a Edge) -> Option<&'
         false => reasons.join("; "),
     }
 }
+
+#[cfg(test)]
+pub(crate) const TEST_COUNTRIES: [&str; 3] = ["CN", "SG", "DE"];
+
+/// Three edges in each of those countries, which have reported.
+#[cfg(test)]
+pub(crate) fn test_edges() -> Edges {
+    let edge = |n: usize| Edge {
+        info: JobEdge {
+            boot: longspan_proto::ids::BootId(1),
+            id: format!("e{n}").parse().unwrap(),
+            region: format!("r{}", n % 6).parse().unwrap(),
+            country: TEST_COUNTRIES[n % 3].into(),
+            http: String::new(),
+            conn: Some(1),
+            is_free: true,
+            is_ephemeral: false,
+        },
+        is_lost: false,
+        jobs: Default::default(),
+        report: Some(JobStatuses::default()),
+    };
+    (0..9)
+        .map(edge)
+        .map(|it| (it.info.id.clone(), it))
+        .collect()
+}

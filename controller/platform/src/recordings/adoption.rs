@@ -17,9 +17,12 @@ use super::{
     outage::REPORTS_AWAITED_MS,
     recording::{Facts, MAX_MS, Outage, Progress, Recording},
     recovery::created_ms,
+};
+use crate::{
+    Error,
+    jobs::Feature,
     stores::{self, Store},
 };
-use crate::{Error, jobs::Feature};
 
 /// A recording that began longer ago is not adopted. Edges have deleted its spools by then.
 const ADOPTED_MS: u64 = 10 * 24 * 3_600_000;
@@ -142,7 +145,7 @@ impl Recordings {
             Error::Invalid("the recording is too old, or has an invalid name or time".into())
         })?;
         let (room, erased) = (
-            &self.activity(name).await?,
+            &self.cx.backbone.activity(name).await?,
             self.erased_users(name, report.started_ms).await?,
         );
         let author = |identity: &str, at_ms| {
@@ -175,7 +178,8 @@ impl Recordings {
                 {
                     self.tenants.require(tx, &name.tenant)?;
                     self.use_policy(tx, name)?;
-                    let mut new = started(name, report, room, &*self.stores.scan(tx)?, now_ms);
+                    let mut new =
+                        started(name, report, room, &*self.stores.buckets.scan(tx)?, now_ms);
                     if !starter.is_empty() {
                         let author = author(starter, report.started_ms);
                         tx.audit(&author, Recording::KIND, &audited, "started");

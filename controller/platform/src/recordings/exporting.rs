@@ -16,7 +16,7 @@ use longspan_store::{Author, Table};
 
 use super::{
     Recordings,
-    recording::{Export, Facts, GONE_MS, Recording, Worker},
+    recording::{Export, Facts, Recording},
 };
 use crate::{
     Error,
@@ -24,6 +24,7 @@ use crate::{
         WORKING,
         placement::{Edge, Edges, Need, choose, explain_by},
     },
+    stores::moves::{GONE_MS, Worker},
 };
 
 // limit: exports that wait or run | tenant | A further one is refused
@@ -286,7 +287,10 @@ impl Recordings {
         if !is_due(&found) {
             return self.get(id, tenant).await;
         }
-        let room = self.settled_activity(&found.name()).await?;
+        let room = self
+            .board
+            .settled_activity(&self.cx.backbone, &found.name())
+            .await?;
         if let Some(why) = self.board.edges(|edges| found.lacks_exporter(&room, edges)) {
             return Err(Error::Unavailable(why));
         }

@@ -4,8 +4,11 @@ use longspan_api::RoomEventType;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::ids::NodeId;
 
-use super::recording::{Facts, GONE_MS, Recorder, Recording, Worker};
-use crate::jobs::placement::choose;
+use super::recording::{Facts, Recorder, Recording};
+use crate::{
+    jobs::placement::choose,
+    stores::moves::{GONE_MS, Worker},
+};
 
 /// How long the first finish waits for the slower recorder.
 const UPLOAD_MS: u64 = 10_000;

@@ -16,11 +16,12 @@ use metrics::{counter, gauge};
 use super::{
     Recordings, exporting, policies,
     recording::{Facts, Recording},
-    stores, view,
+    view,
 };
 use crate::{
     Error,
     jobs::{Feature, Round, WORKING, Work, placement::Edge},
+    stores,
     webhooks::job_payload,
 };
 
@@ -100,7 +101,7 @@ impl Feature for Recordings {
     }
 
     fn has_secrets(&self) -> Result<bool, Error> {
-        let has_stores = self.stores.view()?.count(None) > 0;
+        let has_stores = self.stores.buckets.view()?.count(None) > 0;
         Ok(has_stores
             || self
                 .all
@@ -112,7 +113,7 @@ impl Feature for Recordings {
     async fn start(&self) -> Result<bool, Error> {
         self.adopt_orphans().await?;
         self.start_successors().await?;
-        if let Err(why) = self.note_directories().await {
+        if let Err(why) = self.stores.note_directories().await {
             tracing::debug!(%why, "cannot store the edges' directories");
         }
         let has_policies = self.policies.view()?.count(None) > 0;
@@ -214,7 +215,7 @@ impl Feature for Recordings {
     }
 
     fn jobs(&self, recording: &Recording, round: &Round) -> Result<Vec<(NodeId, Job)>, Error> {
-        let stores = self.stores.view()?;
+        let stores = self.stores.buckets.view()?;
         let bucket =
             |store: &Option<String>| stores::bucket(&stores, store.as_ref(), round.cipher.as_ref());
         let mut jobs = self.board.edges(|edges| recording.witness_jobs(edges));

@@ -11,10 +11,11 @@ use longspan_proto::{
 };
 use longspan_store::{Author, Resource, archive::Query};
 
-use super::{Recordings, recording::Recording, stores};
+use super::{Recordings, recording::Recording};
 use crate::{
     Error,
     jobs::placement::{Edge, Edges, Need, choose, explain},
+    stores,
     vault::Cipher,
 };
 
@@ -174,7 +175,10 @@ impl Recordings {
         let (link, _) = self
             .link(
                 &recording,
-                &self.settled_activity(&recording.name()).await?,
+                &self
+                    .board
+                    .settled_activity(&self.cx.backbone, &recording.name())
+                    .await?,
                 None,
             )
             .await?;
@@ -205,8 +209,11 @@ impl Recordings {
             id => Vec::from_iter(self.all.find(id, &room.tenant).await?),
         };
         recordings.retain(|recording| is_playable(recording) && recording.room == room.room);
-        let (mut activity, mut found, mut failure) =
-            (self.settled_activity(room).await?, Vec::new(), None);
+        let (mut activity, mut found, mut failure) = (
+            self.board.settled_activity(&self.cx.backbone, room).await?,
+            Vec::new(),
+            None,
+        );
         activity.cdn.take_if(|_| avoids_cdn);
         for recording in recordings {
             match self.link(&recording, &activity, Some(edge)).await {
@@ -259,7 +266,7 @@ impl Recordings {
             Err(why) => return Err(why.into()),
         };
         let bucket = stores::bucket(
-            &*self.stores.view().map_err(Error::from)?,
+            &*self.stores.buckets.view().map_err(Error::from)?,
             recording.store.as_ref(),
             Some(&cipher),
         );
@@ -268,7 +275,12 @@ impl Recordings {
             let author = self.cx.author(&format!("{edge} has found damage"));
             self.verify(id, None, &author).await?;
         }
-        let room = recording.confined(&self.settled_activity(&recording.name()).await?);
+        let room = recording.confined(
+            &self
+                .board
+                .settled_activity(&self.cx.backbone, &recording.name())
+                .await?,
+        );
         self.board.edges(|edges| {
             let known = edges.get(edge).filter(|edge| edge.is_present());
             let known = known.ok_or_else(|| {

@@ -4,15 +4,11 @@
 //! * `lead`: drives these, and sends the events; `retention`: its end.
 //! * `publications`: what it must have. `moving`: to another store. `recovery`: after a restore.
 //! * `rules`: what edges need without a controller. `adoption`, `outage`: what they have done meanwhile.
-//! * `policies`, `stores`: settings. `directories`: which edge has the only copy.
+//! * `policies`: settings. `only_copies`: which edge has the only copy.
 //! * `links`: what replays are requested with. `view`: for the operator API.
-//! * `exporting`: as one file. `egress`: for LiveKit's API. `deck`, `decks`: slides, which share the stores.
+//! * `exporting`: as one file. `egress`: for LiveKit's API.
 
 mod adoption;
-mod deck;
-mod deck_moves;
-mod decks;
-mod directories;
 mod egress;
 mod exporting;
 mod finishing;
@@ -20,6 +16,7 @@ mod lead;
 mod lifecycle;
 mod links;
 mod moving;
+mod only_copies;
 mod outage;
 mod policies;
 mod publications;
@@ -29,7 +26,6 @@ mod recovery;
 mod residencies;
 mod retention;
 mod rules;
-mod stores;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -54,20 +50,19 @@ use tokio::time::sleep;
 
 use self::{
     adoption::Receipt,
-    deck::Deck,
-    directories::Directory,
     recording::{Egress, Facts, Progress, Recording},
-    stores::Store,
 };
-pub use self::{decks::Decks, links::LinkError, policies::Policy};
+pub use self::{links::LinkError, policies::Policy};
 use crate::{
     Error,
     classes::Classes,
     context::Context,
+    decks::Decks,
     erasures::Erasures,
     jobs::{Board, Feature, WORKING, placement::explain},
     rooms::Rooms,
     secrets::random,
+    stores::{self, Store, Stores},
     tenants::Tenants,
     webhooks::Webhooks,
 };
@@ -91,11 +86,10 @@ pub struct Recordings {
     webhooks: Webhooks,
     classes: Classes,
     board: Board,
-    all: Shelf<Recording>,
+    pub(crate) all: Shelf<Recording>,
     policies: Collection<Policy>,
-    stores: Collection<Store>,
-    directories: Collection<Directory>,
-    decks: Collection<Deck>,
+    pub(crate) stores: Stores,
+    pub(crate) decks: Decks,
     receipts: Collection<Receipt>,
     /// The edges on which exports start in this round, by recording.
     next_exports: Arc<Mutex<BTreeMap<String, NodeId>>>,
@@ -126,6 +120,7 @@ impl Recordings {
         webhooks: &Webhooks,
         classes: &Classes,
         board: &Board,
+        stores: &Stores,
     ) -> Recordings {
         describe_gauge!(
             "longspan_recordings",
@@ -141,7 +136,9 @@ impl Recordings {
         );
         counter!("longspan_recordings_failed_total").increment(0);
         counter!("longspan_recordings_incomplete_total").increment(0);
+        let all: Shelf<Recording> = cx.archive.shelf();
         Recordings {
+            decks: Decks::new(cx, tenants, board, stores, &all),
             cx: cx.clone(),
             tenants: tenants.clone(),
             erasures: erasures.clone(),
@@ -149,28 +146,12 @@ impl Recordings {
             webhooks: webhooks.clone(),
             board: board.clone(),
             classes: classes.clone(),
-            all: cx.archive.shelf(),
+            all,
             policies: cx.leader.collection(),
-            stores: cx.leader.collection(),
-            directories: cx.leader.collection(),
-            decks: cx.leader.collection(),
+            stores: stores.clone(),
             receipts: cx.leader.collection(),
             next_exports: Arc::default(),
         }
-    }
-
-    async fn activity(&self, room: &RoomName) -> Result<RoomActivity, Error> {
-        let name = room.clone();
-        self.cx
-            .backbone
-            .inspect(move |state| query::room_activity(state, &name))
-            .await
-    }
-
-    /// The same for a request that then chooses an edge: it waits for the reports of new ones.
-    async fn settled_activity(&self, room: &RoomName) -> Result<RoomActivity, Error> {
-        self.board.await_reports(&self.cx.backbone).await?;
-        self.activity(room).await
     }
 
     /// A recording of this tenant, or of any, whose objects exist.
@@ -248,7 +229,7 @@ impl Recordings {
         if self.has_secrets()? {
             cipher = self.cx.cipher().await.ok();
         }
-        let (policies, stores) = (self.policies.view()?, self.stores.view()?);
+        let (policies, stores) = (self.policies.view()?, self.stores.buckets.view()?);
         let view = |(recording, room): (&Arc<Recording>, _)| {
             let retention = policies::room_retention(&policies, &recording.name());
             let expires_ms = retention.expiry(&recording.columns(&recording.id));
@@ -298,7 +279,10 @@ impl Recordings {
         author: Option<&Author>,
         egress: Option<&Egress>,
     ) -> Result<String, Error> {
-        let (room, suffix) = (&self.activity(name).await?, hex(&random::<3>()?));
+        let (room, suffix) = (
+            &self.cx.backbone.activity(name).await?,
+            hex(&random::<3>()?),
+        );
         let started = self.cx.change_state(|tx| {
             // Concurrent starts conflict on the room's control. The cache may have that before it has the recording.
             if let Some(announced) = self
@@ -307,7 +291,7 @@ impl Recordings {
             {
                 self.all.get(tx, &announced)?;
             }
-            let (all, stores) = (self.all.scan(tx)?, self.stores.scan(tx)?);
+            let (all, stores) = (self.all.scan(tx)?, self.stores.buckets.scan(tx)?);
             if let Some(running) = of_room(&all, name)
                 .find(|other| other.progress.ended_ms == 0 && !other.progress.is_orphaned)
             {

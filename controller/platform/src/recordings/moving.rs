@@ -11,24 +11,13 @@ use longspan_store::Author;
 
 use super::{
     Recordings,
-    recording::{Facts, GONE_MS, Move, Recording, Worker},
+    recording::{Facts, Recording},
 };
 use crate::{
     Error,
     jobs::placement::{Edges, Need, choose},
+    stores::moves::{GONE_MS, Move, OVERLAP_MS, Worker},
 };
-
-/// The old copy stays for this long, by which all edges have learnt of the new one.
-pub(super) const OVERLAP_MS: u64 = 10_000;
-
-impl Move {
-    /// The edge and the ID of the job that moves this recording or deck.
-    pub(super) fn job_id(&self, moved: &str) -> Option<(&NodeId, String)> {
-        let worker = self.worker.as_ref()?;
-        let id = format!("{moved}/move/{}/{}", worker.since_ms, self.unwanted_ms);
-        Some((&worker.edge, id))
-    }
-}
 
 impl Recording {
     /// What the edge that moves it requires.
@@ -119,8 +108,19 @@ impl Recordings {
         author: &Author,
     ) -> Result<api::Recording, Error> {
         let found = self.find(id, None).await?;
-        let room = found.confined(&self.settled_activity(&found.name()).await?);
-        let store = self.stores.read().await?.get(&to.to_owned()).cloned();
+        let room = found.confined(
+            &self
+                .board
+                .settled_activity(&self.cx.backbone, &found.name())
+                .await?,
+        );
+        let store = self
+            .stores
+            .buckets
+            .read()
+            .await?
+            .get(&to.to_owned())
+            .cloned();
         let store = store.ok_or_else(|| Error::NotFound(format!("store {}", to.escape_debug())))?;
         let (tenant, country) = (&store.settings.tenant, &store.settings.country);
         let change = |recording: &mut Recording| {

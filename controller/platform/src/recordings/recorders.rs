@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 
 use longspan_api::RoomEventType;
 
-use super::recording::{Facts, GONE_MS, Recorder, Recording};
-use crate::jobs::placement::{Edge, Edges, Need, choose};
+use super::recording::{Facts, Recorder, Recording};
+use crate::{
+    jobs::placement::{Edge, Edges, Need, choose},
+    stores::moves::GONE_MS,
+};
 
 /// Edges that record at once.
 const COPIES: usize = 2;

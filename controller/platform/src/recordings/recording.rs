@@ -14,13 +14,14 @@ use longspan_store::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::placement::{Edge, Edges};
+use crate::{
+    jobs::placement::Edges,
+    stores::moves::{Move, Worker},
+};
 use longspan_core::state::jobs::RoomActivity;
 
 /// The longest recording.
 pub(super) const MAX_MS: u64 = longspan_room::recording::LONGEST_MS;
-/// How long an edge that is gone is waited for.
-pub(super) const GONE_MS: u64 = 7 * 24 * 3_600_000;
 
 const ENCRYPTED: &str = "end-to-end encrypted streams cannot be recorded";
 const PRIVATE: &str = "streams that only certain users may watch are not recorded";
@@ -294,19 +295,6 @@ pub struct Published {
     pub is_reported: bool,
 }
 
-/// The second place of a recording.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Move {
-    /// The name of its store; none: the recording's directory.
-    pub store: Option<String>,
-    /// Its country.
-    pub country: String,
-    /// Since when it is to be deleted, Unix ms; 0: the recording is being copied there.
-    pub unwanted_ms: u64,
-    /// The edge that copies or deletes.
-    pub worker: Option<Worker>,
-}
-
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -324,27 +312,6 @@ pub struct Recorder {
     pub until_ms: u64,
     /// Its spool is empty.
     pub is_done: bool,
-}
-
-/// The edge of a finish or delete job.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Worker {
-    /// The edge.
-    pub edge: NodeId,
-    /// When it was assigned.
-    pub since_ms: u64,
-    /// Its manifest has been counted in `finished`.
-    pub has_published: bool,
-}
-
-impl Worker {
-    pub(super) fn new(edge: &Edge, now_ms: u64) -> Worker {
-        Worker {
-            edge: edge.info.id.clone(),
-            since_ms: now_ms,
-            has_published: false,
-        }
-    }
 }
 
 /// An event for webhooks.

@@ -15,11 +15,11 @@ use longspan_store::{Author, Resource};
 use super::{
     PREFIX, Recordings, of_room,
     recording::{MAX_MS, Progress, Recorder, Recording},
-    stores,
 };
 use crate::{
     Error,
     jobs::{Feature, placement::Edges},
+    stores,
 };
 
 /// An older one may have been deleted while its recorder was out of reach.
@@ -148,7 +148,7 @@ impl Recordings {
             None => (None, None),
             Some(name) => {
                 let (cipher, name) = (self.cx.cipher().await?, name.to_owned());
-                let all = self.stores.read().await?;
+                let all = self.stores.buckets.read().await?;
                 let store = all.get(&name).map(|store| store.settings.clone());
                 let store = store
                     .ok_or_else(|| Error::NotFound(format!("store {}", name.escape_debug())))?;
@@ -187,7 +187,7 @@ impl Recordings {
             ));
         };
         let survey = async |request| {
-            let reply = self.survey(edge, bucket.clone(), request).await;
+            let reply = self.stores.survey(edge, bucket.clone(), request).await;
             reply.map_err(|why| Error::Unavailable(format!("{edge}: {why}")))
         };
         let path = if directory == place { path } else { "" };

@@ -28,8 +28,7 @@ impl Recordings {
     }
 
     async fn needs_residency(&self, due: &DueResidency) -> Result<bool, Error> {
-        let label = due.room.to_string();
-        let has_slides = self.decks.read().await?.find(&label).next().is_some();
+        let has_slides = self.decks.has_any(&due.room).await?;
         // Near the limit new classes would be refused. A recording then relies on its own copy of the countries.
         if has_slides || due.is_early {
             return Ok(has_slides);

@@ -41,7 +41,6 @@ impl Recordings {
                     has_more = self.delete_archived(now_ms).await?;
                     self.retire_policies(CROWDED, now_ms).await?;
                 }
-                self.remove_retired_stores().await?;
                 self.expire_residencies().await
             };
             if let Err(why) = sweep.await {
@@ -120,7 +119,7 @@ impl Recordings {
             let count = counts.entry(room.tenant.clone()).or_default();
             if surplus == 0 {
                 break;
-            } else if *count <= share || self.activity(&room).await?.exists {
+            } else if *count <= share || self.cx.backbone.activity(&room).await?.exists {
                 continue;
             }
             let query = Query::of(None, Some(&room));

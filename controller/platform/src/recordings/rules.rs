@@ -8,8 +8,8 @@ use longspan_proto::{
 };
 use tokio::time::sleep;
 
-use super::{Recordings, policies::Scope, stores};
-use crate::{Error, jobs::WORKING};
+use super::{Recordings, policies::Scope};
+use crate::{Error, jobs::WORKING, stores};
 
 /// How often changes are looked for.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -22,7 +22,7 @@ impl Recordings {
     pub(crate) async fn publish_rules(&self) {
         let mut settings = [
             self.policies.changes(),
-            self.stores.changes(),
+            self.stores.buckets.changes(),
             self.tenants.changes(),
         ];
         let mut published = None;
@@ -57,7 +57,7 @@ impl Recordings {
 
     async fn rules(&self, stopped: &Stopped) -> Result<Vec<SnapshotEntry>, Error> {
         let tenants = self.tenants.list().await?;
-        let (policies, stores) = (self.policies.view()?, self.stores.view()?);
+        let (policies, stores) = (self.policies.view()?, self.stores.buckets.view()?);
         let (countries, mut rules) = (
             stores::countries(&stores),
             BTreeMap::<Scope, RecordingRule>::new(),

@@ -8,8 +8,11 @@ use longspan_proto::{
     ids::NodeId,
 };
 
-use super::recording::{Export, Recorder, Recording, Worker};
-use crate::jobs::placement::{Edges, Need};
+use super::recording::{Export, Recorder, Recording};
+use crate::{
+    jobs::placement::{Edges, Need},
+    stores::moves::Worker,
+};
 
 impl Recording {
     /// Its room, with the residency that it was recorded under if the room's policy is gone.

@@ -13,23 +13,20 @@ use longspan_proto::{
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 
 use super::{
-    deck::{DAY_MS, Deck},
-    exporting::next_exports,
-    lifecycle::UNKNOWN_MS,
-    outage::REPORTS_AWAITED_MS,
-    recording::*,
-    stores::Store,
+    exporting::next_exports, lifecycle::UNKNOWN_MS, outage::REPORTS_AWAITED_MS, recording::*,
 };
-use crate::jobs::placement::{Edge, Edges};
-use longspan_core::state::jobs::{JobEdge, RoomActivity, StreamClaim};
+use crate::{
+    jobs::placement::{Edge, Edges, TEST_COUNTRIES as COUNTRIES, test_edges},
+    stores::{Store, moves::*},
+};
+use longspan_core::state::jobs::{RoomActivity, StreamClaim};
 use longspan_store::decode;
 
-mod deck_moves;
 mod ephemeral;
 mod outages;
 
 const STEP_MS: u64 = 500;
-const COUNTRIES: [&str; 3] = ["CN", "SG", "DE"];
+const DAY_MS: u64 = 24 * 3_600_000;
 
 struct World {
     now_ms: u64,
@@ -44,21 +41,6 @@ struct World {
 impl World {
     /// Three edges in each country, and a store in the first.
     fn new() -> World {
-        let edge = |n: usize| Edge {
-            info: JobEdge {
-                boot: longspan_proto::ids::BootId(1),
-                id: format!("e{n}").parse().unwrap(),
-                region: format!("r{}", n % 6).parse().unwrap(),
-                country: COUNTRIES[n % 3].into(),
-                http: String::new(),
-                conn: Some(1),
-                is_free: true,
-                is_ephemeral: false,
-            },
-            is_lost: false,
-            jobs: Default::default(),
-            report: Some(JobStatuses::default()),
-        };
         let stored = r#"{"v":1,"id":"rec-1","tenant":"t","room":"r","started_ms":1000,"started_by":"policy","store":"s","country":"CN"}"#;
         World {
             now_ms: 1_000,
@@ -67,10 +49,7 @@ impl World {
                 has_sessions: true,
                 ..RoomActivity::default()
             },
-            edges: (0..9)
-                .map(edge)
-                .map(|it| (it.info.id.clone(), it))
-                .collect(),
+            edges: test_edges(),
             down: BTreeSet::new(),
             recording: decode(stored).unwrap(),
             finished: StoredRecording::default(),
@@ -444,32 +423,6 @@ fn one_that_a_limit_refuses_is_announced_and_kept_only_until_its_class_is_over()
     world.room.published_ms = None;
     world.run(60_000);
     assert!(!world.recording.is_left());
-}
-
-#[test]
-fn a_stored_deck_opens_expires_after_its_last_use_and_is_read_in_its_country() {
-    let mut deck: Deck = decode(include_str!("deck-v1.json")).unwrap();
-    assert_eq!(
-        (&*deck.title, deck.pages, deck.expires_ms()),
-        ("分数", 60, 1_000 + 180 * DAY_MS)
-    );
-    deck.used_ms = 5_000;
-    assert_eq!(deck.expires_ms(), 5_000 + 180 * DAY_MS);
-
-    let World {
-        mut edges, room, ..
-    } = World::new();
-    let holders = |edges: &Edges, asking: &str| {
-        Vec::from_iter(
-            deck.holders(&room, edges, &asking.parse().unwrap())
-                .into_iter()
-                .map(String::from),
-        )
-    };
-    assert_eq!(holders(&edges, "e0"), ["e1", "e4", "e7"]);
-    assert_eq!(holders(&edges, "e7")[0], "e7");
-    edges.retain(|_, edge| edge.info.country != "SG");
-    assert_eq!(holders(&edges, "e2")[0], "e2");
 }
 
 #[test]

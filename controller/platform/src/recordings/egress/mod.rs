@@ -19,9 +19,8 @@ use self::info::PREFIX;
 use super::{
     Recordings, exporting,
     recording::{Egress, Export, Recording},
-    stores,
 };
-use crate::{Error, jobs::WORKING, vault::Cipher};
+use crate::{Error, jobs::WORKING, stores, vault::Cipher};
 
 /// `ListEgress` has those of the last day, in ms, and at most so many.
 const LISTED_MS: u64 = 24 * 3_600_000;
@@ -60,7 +59,7 @@ impl Recordings {
                 .outbound
                 .check_for_edges(longspan_http::host(&uri))
                 .await?;
-            let mut stores = self.stores().await?.into_iter();
+            let mut stores = self.stores.list().await?.into_iter();
             let alike = stores.find(|it| {
                 (&it.endpoint, &it.region) == (&settings.endpoint, &region)
                     && it.tenant.as_ref().is_none_or(|own| **own == *room.tenant)

@@ -8,7 +8,7 @@ use livekit_protocol::{
 use longspan_api::{RecordingStore, RecordingStoreRequest};
 use longspan_proto::{ids::RoomName, livekit::room_sid, room_title::title_of, time::Utc};
 
-use crate::recordings::stores;
+use crate::stores;
 
 /// As in S3, in bytes.
 const MAX_KEY: usize = 1_024;

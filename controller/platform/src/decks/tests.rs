@@ -1,13 +1,15 @@
-//! A deck on its way from the store `main` to `new`.
+//! Stored decks. The one of version 2 is on its way from the store `main` to `new`.
 
 use longspan_api::RecordingStore;
+use longspan_proto::control::JobStatus;
 
 use super::*;
+use crate::jobs::placement::{Edges, test_edges};
 
 const NOW_MS: u64 = 100_000;
 
 fn moving() -> Deck {
-    serde_json::from_str(include_str!("../deck-v2.json")).unwrap()
+    serde_json::from_str(include_str!("deck-v2.json")).unwrap()
 }
 
 fn store(name: &str, tenant: &str) -> RecordingStore {
@@ -18,12 +20,7 @@ fn store(name: &str, tenant: &str) -> RecordingStore {
 
 /// Runs a move to its end, and returns its jobs. Each ends with `error`.
 fn finish(deck: &mut Deck, error: &str) -> Vec<String> {
-    let (
-        World {
-            mut edges, room, ..
-        },
-        mut jobs,
-    ) = (World::new(), Vec::new());
+    let (mut edges, room, mut jobs) = (test_edges(), RoomActivity::default(), Vec::new());
     for second in 0..20 {
         deck.advance_move(&room, &edges, NOW_MS + second * 1_000);
         let Some((edge, job)) = deck.move_job([None, None]) else {
@@ -86,4 +83,28 @@ fn a_deck_stays_with_its_tenant_and_within_its_residency() {
         let refused = deck.begin_move(&store("new", tenant), &room, NOW_MS);
         assert!(refused.unwrap_err().contains(why));
     }
+}
+
+#[test]
+fn a_stored_deck_opens_expires_after_its_last_use_and_is_read_in_its_country() {
+    let mut deck: Deck = longspan_store::decode(include_str!("deck-v1.json")).unwrap();
+    assert_eq!(
+        (&*deck.title, deck.pages, deck.expires_ms()),
+        ("分数", 60, 1_000 + 180 * DAY_MS)
+    );
+    deck.used_ms = 5_000;
+    assert_eq!(deck.expires_ms(), 5_000 + 180 * DAY_MS);
+
+    let (mut edges, room) = (test_edges(), RoomActivity::default());
+    let holders = |edges: &Edges, asking: &str| {
+        Vec::from_iter(
+            deck.holders(&room, edges, &asking.parse().unwrap())
+                .into_iter()
+                .map(String::from),
+        )
+    };
+    assert_eq!(holders(&edges, "e0"), ["e1", "e4", "e7"]);
+    assert_eq!(holders(&edges, "e7")[0], "e7");
+    edges.retain(|_, edge| edge.info.country != "SG");
+    assert_eq!(holders(&edges, "e2")[0], "e2");
 }

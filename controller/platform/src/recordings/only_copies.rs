@@ -1,33 +1,14 @@
-//! Which edge has the only copy of which recordings and decks. An edge is down when it is removed, so its directory is remembered.
+//! Which edge has the only copy of which recordings and decks.
 
 use longspan_api as api;
 use longspan_proto::ids::NodeId;
-use longspan_store::{BULK, Resource, archive::Query};
-use serde::{Deserialize, Serialize};
+use longspan_store::archive::Query;
 
 use super::{Recordings, recording::Recording};
-use crate::{Error, jobs::placement::Edges};
+use crate::{Error, jobs::placement::Edges, stores::is_shared};
 
 /// The recordings that a warning names.
 const NAMED: usize = 5;
-
-/// An edge's directory, while that has recordings.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Directory {
-    id: String,
-}
-
-impl Resource for Directory {
-    const KIND: &str = "recording directory";
-    const KEYS: &[&str] = &["recordings/directories/{}"];
-    type Id = NodeId;
-}
-
-/// Whether another edge that responds has this directory.
-fn is_shared(directory: &str, edge: &NodeId, edges: &Edges) -> bool {
-    let mut others = edges.values().filter(|other| other.info.id != *edge);
-    others.any(|other| other.is_present() && other.directory() == directory)
-}
 
 impl Recording {
     /// `directory`: that of the edge, if it is known.
@@ -49,40 +30,6 @@ impl Recording {
 }
 
 impl Recordings {
-    /// Stores what the edges report.
-    pub(super) async fn note_directories(&self) -> Result<(), Error> {
-        let changes: Vec<(NodeId, Option<Directory>)> = self.board.edges(|edges| {
-            let known = self.directories.view()?;
-            let reports = edges
-                .iter()
-                .filter_map(|(id, edge)| Some((id, edge.report.as_ref()?)));
-            let usable = reports.filter(|(_, report)| !report.directory.is_empty());
-            let changed = usable.filter_map(|(edge, report)| {
-                let id = report.has_recordings.then_some(&report.directory);
-                let is_new = known.get(edge).map(|known| &known.id) != id;
-                is_new.then(|| (edge.clone(), id.map(|id| Directory { id: id.clone() })))
-            });
-            let gone = known.all().filter(|(edge, known)| {
-                !edges.contains_key(*edge) && is_shared(&known.id, edge, edges)
-            });
-            let gone = gone.map(|(edge, _)| (edge.clone(), None));
-            Ok::<_, Error>(changed.chain(gone).take(BULK).collect())
-        })?;
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let noted = self.cx.change(|tx| {
-            for (edge, directory) in &changes {
-                match directory {
-                    Some(directory) => self.directories.put(tx, edge, directory)?,
-                    None => drop(self.directories.delete(tx, edge)?),
-                }
-            }
-            Ok(())
-        });
-        noted.await
-    }
-
     /// One page of the recordings whose only copy is in an edge's directory or spool.
     pub async fn list_only_on(
         &self,
@@ -90,7 +37,7 @@ impl Recordings {
         query: Query,
         limit: usize,
     ) -> Result<api::Recordings, Error> {
-        let directory = self.directories.read().await?.get(edge).cloned();
+        let directory = self.stores.directories.read().await?.get(edge).cloned();
         let directory = directory.as_ref().map(|directory| directory.id.as_str());
         let edges = self.board.edges(Edges::clone);
         let is_wanted = |recording: &Recording| recording.is_only_on(edge, directory, &edges);
@@ -108,19 +55,6 @@ impl Recordings {
         self.page(page, limit).await
     }
 
-    /// An edge's directory, unless another edge has it too.
-    pub(super) async fn own_directory(&self, edge: &NodeId) -> Result<Option<String>, Error> {
-        let stored = self.directories.read().await?.get(edge).cloned();
-        Ok(self.board.edges(|edges| {
-            let reported = || edges.get(edge).map(|edge| edge.directory());
-            let id = stored
-                .as_ref()
-                .map(|stored| &*stored.id)
-                .or_else(reported)?;
-            (!is_shared(id, edge, edges)).then(|| id.to_owned())
-        }))
-    }
-
     /// What would be lost with an edge's disk, if anything.
     pub async fn loss_with(&self, edge: &NodeId) -> Result<Option<String>, Error> {
         let page = self.list_only_on(edge, Query::default(), NAMED).await?;
@@ -131,10 +65,7 @@ impl Recordings {
         }
         let mut lost =
             Vec::from_iter((!names.is_empty()).then(|| format!("these recordings: {names}")));
-        let directory = self.own_directory(edge).await?;
-        let decks = (self.decks.read().await?.all())
-            .filter(|(_, deck)| deck.is_listed() && deck.is_in(directory.as_ref()))
-            .count();
+        let decks = self.decks.list(None, None, Some(edge)).await?.len();
         if decks > 0 {
             lost.push(format!(
                 "decks of slides ({decks}; longspan deck ls --only-on {edge})"
@@ -151,8 +82,8 @@ impl Recordings {
 
     /// The same, but only if its directory is not empty and not shared. Without an answer there is no warning.
     pub async fn loss_with_directory(&self, edge: &NodeId) -> Option<String> {
-        self.directories.read().await.ok()?.get(edge)?;
-        self.own_directory(edge).await.ok()??;
+        self.stores.directories.read().await.ok()?.get(edge)?;
+        self.stores.own_directory(edge).await.ok()??;
         self.loss_with(edge).await.ok()?
     }
 
@@ -170,11 +101,5 @@ impl Recordings {
             })
         });
         uploads && self.loss_with(edge).await == Ok(None)
-    }
-
-    /// An edge has been removed.
-    pub async fn forget_edge(&self, edge: &NodeId) -> Result<(), Error> {
-        let forgotten = self.cx.change(|tx| Ok(self.directories.delete(tx, edge)?));
-        forgotten.await.map(drop)
     }
 }

@@ -9,18 +9,14 @@ use longspan_proto::{
 };
 use longspan_store::{Author, Resource};
 
-use super::{
-    deck::Deck,
-    decks::{Decks, not_found},
-    moving::OVERLAP_MS,
-    recording::{GONE_MS, Move, Worker},
-};
+use super::{Decks, deck::Deck, not_found};
 use crate::{
     Error,
     jobs::{
         Feature,
         placement::{Edges, choose},
     },
+    stores::moves::{GONE_MS, Move, OVERLAP_MS, Worker},
 };
 
 impl Deck {
@@ -146,16 +142,16 @@ impl Decks {
         author: &Author,
     ) -> Result<api::Deck, Error> {
         let room = self
-            .0
-            .settled_activity(&self.listed(id, None).await?.name())
+            .board
+            .settled_activity(&self.cx.backbone, &self.listed(id, None).await?.name())
             .await?;
         let refused =
             |why: &str| Error::Refused(format!("cannot move {id} to {}: {why}", to.escape_debug()));
-        let begun = self.0.cx.change(|tx| {
-            let store = self.0.stores.get(tx, to)?;
+        let begun = self.cx.change(|tx| {
+            let store = self.stores.buckets.get(tx, to)?;
             let store =
                 store.ok_or_else(|| Error::NotFound(format!("store {}", to.escape_debug())))?;
-            let deck = self.0.decks.get(tx, id)?.filter(Deck::is_listed);
+            let deck = self.all.get(tx, id)?.filter(Deck::is_listed);
             let mut deck = deck.ok_or_else(|| not_found(id))?;
             deck.begin_move(&store.settings, &room, unix_ms())
                 .map_err(|why| refused(&why))?;
@@ -164,7 +160,7 @@ impl Decks {
             self.save(tx, &deck)
         });
         begun.await?;
-        self.0.board.wake();
+        self.board.wake();
         self.get(id, None).await
     }
 }

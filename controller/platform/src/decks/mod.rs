@@ -1,4 +1,11 @@
 //! Rooms' slides, in the stores of recordings. The controller keeps their list; edges write, read and delete the pages.
+//!
+//! * `deck`: what is stored; `moves`: to another store.
+
+mod deck;
+mod moves;
+#[cfg(test)]
+mod tests;
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,19 +21,17 @@ use longspan_proto::{
 };
 use longspan_store::{Author, BULK, Collection, Resource, Transaction};
 
-use super::{
-    Recordings,
-    deck::{DAY_MS, Deck},
-    of_room,
-    recording::GONE_MS,
-    stores,
-};
+use self::deck::{DAY_MS, Deck};
 use crate::{
     Error,
+    context::Context,
     jobs::{
-        Feature, Round, WORKING, Work,
+        Board, Feature, Round, WORKING, Work,
         placement::{Edge, choose, explain},
     },
+    recordings::recording::Recording,
+    stores::{self, Stores, moves::GONE_MS},
+    tenants::Tenants,
 };
 
 /// Enough for three new decks a day until the first ones expire.
@@ -35,10 +40,53 @@ const MAX_PER_ROOM: usize = 600;
 /// How often expired decks are looked for.
 const EXPIRY_CHECK: Duration = Duration::from_secs(60);
 
-/// Rooms' slides, in the stores of recordings.
-pub struct Decks(pub(crate) Recordings);
+/// See the [module](self).
+#[derive(Clone)]
+pub struct Decks {
+    cx: Context,
+    tenants: Tenants,
+    board: Board,
+    stores: Stores,
+    all: Collection<Deck>,
+    /// A recording needs the slides of its class until it is finished.
+    recordings: Collection<Recording>,
+}
 
 impl Decks {
+    pub(crate) fn new(
+        cx: &Context,
+        tenants: &Tenants,
+        board: &Board,
+        stores: &Stores,
+        recordings: &Collection<Recording>,
+    ) -> Decks {
+        Decks {
+            cx: cx.clone(),
+            tenants: tenants.clone(),
+            board: board.clone(),
+            stores: stores.clone(),
+            all: cx.leader.collection(),
+            recordings: recordings.clone(),
+        }
+    }
+
+    /// Whether a room has any.
+    pub(crate) async fn has_any(&self, room: &RoomName) -> Result<bool, Error> {
+        Ok(self
+            .all
+            .read()
+            .await?
+            .find(&room.to_string())
+            .next()
+            .is_some())
+    }
+
+    /// The number of those in a bucket.
+    pub(crate) async fn count_in(&self, store: &str) -> Result<usize, Error> {
+        let all = self.all.read().await?;
+        Ok(all.all().filter(|(_, deck)| deck.uses(Some(store))).count())
+    }
+
     /// The decks of a room, of a tenant, or all; by ID. `only_on`: those whose only copy is on this edge.
     pub async fn list(
         &self,
@@ -47,10 +95,10 @@ impl Decks {
         only_on: Option<&NodeId>,
     ) -> Result<Vec<api::Deck>, Error> {
         let directory = match only_on {
-            Some(edge) => self.0.own_directory(edge).await?,
+            Some(edge) => self.stores.own_directory(edge).await?,
             None => None,
         };
-        let all = self.0.decks.read().await?;
+        let all = self.all.read().await?;
         let found = match room {
             Some(room) => all.find(&room.to_string()),
             None => all.of_tenant(tenant),
@@ -72,19 +120,15 @@ impl Decks {
         Ok(self.view(&*self.listed(id, tenant).await?))
     }
 
-    pub(super) async fn listed(
-        &self,
-        id: &String,
-        tenant: Option<&Tenant>,
-    ) -> Result<Arc<Deck>, Error> {
-        let found = self.0.decks.read().await?.get(id).cloned();
+    async fn listed(&self, id: &String, tenant: Option<&Tenant>) -> Result<Arc<Deck>, Error> {
+        let found = self.all.read().await?.get(id).cloned();
         found
             .filter(|deck| deck.is_listed() && tenant.is_none_or(|own| *own == deck.tenant))
             .ok_or_else(|| not_found(id))
     }
 
     fn view(&self, deck: &Deck) -> api::Deck {
-        self.0.board.edges(|edges| deck.view(edges))
+        self.board.edges(|edges| deck.view(edges))
     }
 
     /// Has the pages of a deck deleted, if `is_own`. Edges refuse them within seconds.
@@ -94,10 +138,9 @@ impl Decks {
         is_own: impl Fn(&Deck) -> bool,
         author: &Author,
     ) -> Result<Deck, Error> {
-        let removed = self.0.cx.change(|tx| {
+        let removed = self.cx.change(|tx| {
             let found = self
-                .0
-                .decks
+                .all
                 .get(tx, id)?
                 .filter(|deck| is_own(deck) && deck.deleted_ms == 0);
             let found = found.ok_or_else(|| not_found(id))?;
@@ -113,7 +156,7 @@ impl Decks {
             deck.delete(unix_ms());
             self.save(tx, &deck).map(|()| found)
         });
-        removed.await.inspect(|_| self.0.board.wake())
+        removed.await.inspect(|_| self.board.wake())
     }
 
     /// Deletes a deck of this tenant, or of any.
@@ -137,7 +180,7 @@ impl Decks {
     ) -> Result<DecksReply, Error> {
         let decks = match action {
             Action::List => {
-                let all = self.0.decks.read().await?;
+                let all = self.all.read().await?;
                 let listed = all
                     .find(&room.to_string())
                     .filter(|(_, deck)| deck.is_listed());
@@ -170,17 +213,17 @@ impl Decks {
         id: &String,
         is_recorded: bool,
     ) -> Result<DecksReply, Error> {
-        let found = self.0.decks.read().await?.get(id).cloned();
+        let found = self.all.read().await?.get(id).cloned();
         let is_wanted = |deck: &Arc<Deck>| {
             deck.name() == *room && (deck.is_listed() || (is_recorded && deck.pages > 0))
         };
         let Some(deck) = found.filter(is_wanted) else {
             return Ok(DecksReply::default());
         };
-        let activity = self.0.settled_activity(room).await?;
+        let activity = self.board.settled_activity(&self.cx.backbone, room).await?;
         // A backend that checks its upload does not show it.
         if activity.has_sessions && deck.is_listed() && deck.used_ms + DAY_MS < unix_ms() {
-            let used = self.0.cx.change(|tx| match self.0.decks.get(tx, id)? {
+            let used = self.cx.change(|tx| match self.all.get(tx, id)? {
                 Some(deck) => self.save(
                     tx,
                     &Deck {
@@ -193,7 +236,7 @@ impl Decks {
             // The class continues if the store cannot be written.
             let _ = used.await;
         }
-        let holders = self.0.board.edges(|edges| {
+        let holders = self.board.edges(|edges| {
             let holders = deck.holders(&activity, edges, edge);
             match holders.is_empty() {
                 true => Err(format!(
@@ -217,11 +260,11 @@ impl Decks {
 
     async fn place(&self, deck: &Deck) -> Result<StoredRecording, Error> {
         let cipher = match deck.store {
-            Some(_) => Some(self.0.cx.cipher().await?),
+            Some(_) => Some(self.cx.cipher().await?),
             None => None,
         };
         let bucket = stores::bucket(
-            &*self.0.stores.read().await?,
+            &*self.stores.buckets.read().await?,
             deck.store.as_ref(),
             cipher.as_ref(),
         );
@@ -234,21 +277,29 @@ impl Decks {
         room: &RoomName,
         asked: control::Deck,
     ) -> Result<DecksReply, Error> {
-        let Recordings {
-            cx, board, decks, ..
-        } = &self.0;
+        let Decks {
+            cx,
+            board,
+            all: decks,
+            ..
+        } = self;
         if !is_id(&asked.id) || asked.title.chars().count() > MAX_TITLE {
             return Err(Error::Invalid("the deck's ID or title is invalid".into()));
         }
         let (activity, max_bytes) = (
-            self.0.settled_activity(room).await?,
+            self.board.settled_activity(&self.cx.backbone, room).await?,
             self.room_left(&room.tenant).await?,
         );
         let own = board.edges(|edges| edges.get(edge).cloned());
         let near = own.as_ref().map_or("", |own| &own.info.country);
-        let store = stores::choose(&*self.0.stores.read().await?, &room.tenant, &activity, near)
-            .map_err(Error::Refused)?
-            .cloned();
+        let store = stores::choose(
+            &*self.stores.buckets.read().await?,
+            &room.tenant,
+            &activity,
+            near,
+        )
+        .map_err(Error::Refused)?
+        .cloned();
         let mut deck = Deck {
             id: asked.id,
             tenant: room.tenant.clone(),
@@ -316,7 +367,7 @@ impl Decks {
         }
         let place = Some(self.place(&deck).await?);
         let begun = cx.change(|tx| {
-            self.0.tenants.require(tx, &room.tenant)?;
+            self.tenants.require(tx, &room.tenant)?;
             // The request may have been sent twice.
             match decks.get(tx, &deck.id)? {
                 Some(known) if known.name() == *room && known.pages == 0 => Ok(()),
@@ -342,10 +393,9 @@ impl Decks {
         author: &Author,
     ) -> Result<Deck, Error> {
         let (id, max_bytes) = (&written.id, self.room_left(&room.tenant).await?);
-        let finished = self.0.cx.change(|tx| {
+        let finished = self.cx.change(|tx| {
             let deck = self
-                .0
-                .decks
+                .all
                 .get(tx, id)?
                 .filter(|deck| deck.name() == *room && deck.deleted_ms == 0);
             let mut deck = deck.ok_or_else(|| {
@@ -367,10 +417,10 @@ impl Decks {
 
     /// The size of the largest deck that a tenant may add.
     async fn room_left(&self, tenant: &Tenant) -> Result<u64, Error> {
-        let Some(quota_mb) = self.0.tenants.get(tenant).await?.quotas.slides_mb else {
+        let Some(quota_mb) = self.tenants.get(tenant).await?.quotas.slides_mb else {
             return Ok(MAX_BYTES);
         };
-        let all = self.0.decks.read().await?;
+        let all = self.all.read().await?;
         let listed = all
             .of_tenant(Some(tenant))
             .filter(|(_, deck)| deck.is_listed());
@@ -382,7 +432,7 @@ impl Decks {
 
     /// Whether pages of a tenant, or of one of its rooms, still have to be deleted.
     pub(crate) fn is_deleting(&self, tenant: &str, room: &str) -> Result<bool, Error> {
-        let all = self.0.decks.view()?;
+        let all = self.all.view()?;
         let mut deleted = all.find(WORKING).filter(|(_, deck)| deck.deleted_ms > 0);
         Ok(deleted
             .any(|(_, deck)| *deck.tenant == *tenant && (room.is_empty() || *deck.room == *room)))
@@ -398,16 +448,16 @@ impl Decks {
     }
 
     async fn delete_expired(&self) -> Result<usize, Error> {
-        let now_ms = self.0.cx.retention_ms().await?;
+        let now_ms = self.cx.retention_ms().await?;
         let is_due = |deck: &Deck| deck.deleted_ms == 0 && deck.expires_ms() < now_ms;
-        let due: Vec<String> = (self.0.decks.read().await?.all())
+        let due: Vec<String> = (self.all.read().await?.all())
             .filter(|(_, deck)| is_due(deck))
             .take(BULK)
             .map(|(id, _)| id.clone())
             .collect();
-        let deleted = self.0.cx.change(|tx| {
+        let deleted = self.cx.change(|tx| {
             for id in &due {
-                if let Some(mut deck) = self.0.decks.get(tx, id)?.filter(is_due) {
+                if let Some(mut deck) = self.all.get(tx, id)?.filter(is_due) {
                     deck.delete(unix_ms());
                     self.save(tx, &deck)?;
                 }
@@ -418,7 +468,7 @@ impl Decks {
     }
 }
 
-pub(super) fn not_found(id: &str) -> Error {
+fn not_found(id: &str) -> Error {
     Error::NotFound(format!("deck {}", id.escape_debug()))
 }
 
@@ -439,33 +489,34 @@ impl Feature for Decks {
     type Work = Deck;
 
     fn collection(&self) -> &Collection<Deck> {
-        &self.0.decks
+        &self.all
     }
 
     fn has_secrets(&self) -> Result<bool, Error> {
-        self.0.has_secrets()
+        Ok(self.stores.buckets.view()?.count(None) > 0)
     }
 
     fn advance(&self, deck: &mut Deck, room: &RoomActivity, _: &Round) -> Result<bool, Error> {
-        self.0
-            .board
+        self.board
             .edges(|edges| deck.advance_move(room, edges, unix_ms()));
         if deck.deleted_ms == 0 {
             return Ok(false);
         }
         // A recording copies the slides that it shows when it is finished.
-        let is_needed = of_room(&*self.0.all.view()?, &deck.name()).any(|recording| {
-            let progress = &recording.progress;
-            let is_unfinished =
-                progress.finished == 0 && progress.deleted_ms == 0 && progress.failure.is_none();
-            is_unfinished && deck.pages > 0 && recording.started_ms <= deck.deleted_ms
-        });
+        let is_needed =
+            (self.recordings.view()?.find(&deck.name().to_string())).any(|(_, recording)| {
+                let progress = &recording.progress;
+                let is_unfinished = progress.finished == 0
+                    && progress.deleted_ms == 0
+                    && progress.failure.is_none();
+                is_unfinished && deck.pages > 0 && recording.started_ms <= deck.deleted_ms
+            });
         // Pages stay where they are after a change of residency, and must still be deleted.
         let room = RoomActivity {
             countries: Default::default(),
             ..room.clone()
         };
-        self.0.board.edges(|edges| {
+        self.board.edges(|edges| {
             let worker = deck.worker.as_ref().and_then(|edge| edges.get(edge));
             let worker = worker.filter(|edge| !edge.is_lost);
             let status = worker.and_then(|edge| edge.status(&deck.id));
@@ -481,8 +532,8 @@ impl Feature for Decks {
 
     fn save(&self, tx: &mut Transaction, deck: &Deck) -> Result<(), Error> {
         match deck.is_purged {
-            true => drop(self.0.decks.delete(tx, &deck.id)?),
-            false => self.0.decks.put_beyond_limit(tx, &deck.id, deck)?,
+            true => drop(self.all.delete(tx, &deck.id)?),
+            false => self.all.put_beyond_limit(tx, &deck.id, deck)?,
         }
         Ok(())
     }
@@ -496,7 +547,7 @@ impl Feature for Decks {
     }
 
     fn jobs(&self, deck: &Deck, round: &Round) -> Result<Vec<(NodeId, Job)>, Error> {
-        let all = self.0.stores.view()?;
+        let all = self.stores.buckets.view()?;
         let bucket = |store: &Option<String>| {
             stores::bucket(&all, store.as_ref(), round.cipher.as_ref()).ok()
         };

@@ -9,10 +9,12 @@ use longspan_proto::{
 use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
-use super::recording::Move;
-use crate::jobs::{
-    WORKING,
-    placement::{Edge, Edges, Need},
+use crate::{
+    jobs::{
+        WORKING,
+        placement::{Edge, Edges, Need},
+    },
+    stores::moves::Move,
 };
 
 pub(super) const DAY_MS: u64 = 24 * 3_600_000;
