@@ -1,4 +1,4 @@
-//! When the class that is recorded is over. The controller follows this rule, and so does an edge without one.
+//! When a recording begins, and when its class is over. The controller follows these rules, and so does an edge without one.
 
 /// A class is over when its room has been empty for this long, or without a stream for that long.
 const EMPTY_MS: u64 = 60_000;
@@ -7,6 +7,16 @@ const UNPUBLISHED_MS: u64 = 30 * 60_000;
 pub const LONGEST_MS: u64 = 24 * 3_600_000;
 /// Streams that begin this long after a stop belong to another class, even if no edge has seen the room empty.
 const STOP_LASTS_MS: u64 = 2 * 3_600_000;
+
+/// The caches have this much of a stream.
+pub const CACHED_MS: u64 = 8_000;
+
+/// When a new recording begins: after `earlier_ms`, the end of the room or of its last recording. A policy starts it for a
+/// stream, which it has from `published_ms` if the caches do.
+pub fn start_ms(now_ms: u64, published_ms: Option<u64>, earlier_ms: u64) -> u64 {
+    let cached = published_ms.filter(|ms| (now_ms.saturating_sub(CACHED_MS)..now_ms).contains(ms));
+    cached.unwrap_or(now_ms).max(earlier_ms.saturating_add(1))
+}
 
 /// What has been seen of a room during one recording, or since its stop.
 #[derive(Debug, Clone, Copy, Default)]
@@ -86,6 +96,14 @@ mod tests {
             end_after(class, UNPUBLISHED_MS + 1, false, true),
             Some(UNPUBLISHED_MS + 1)
         );
+    }
+
+    #[test]
+    fn a_recording_begins_with_a_cached_stream_but_after_the_last_end() {
+        let starts =
+            [None, Some(1_999), Some(2_000), Some(10_001)].map(|ms| start_ms(10_000, ms, 0));
+        assert_eq!(starts, [10_000, 10_000, 2_000, 10_000]);
+        assert_eq!(start_ms(10_000, Some(2_000), 3_000), 3_001);
     }
 
     #[test]

@@ -64,6 +64,9 @@ pub struct Recording {
     pub recorders: Vec<Recorder>,
     /// What is wrong now, or why it has failed.
     pub problems: Vec<String>,
+    /// The edges of its class whose streams it may lack. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<crate::MissingRecords>,
     /// Its export as one MP4 file. Omitted if none was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub export: Option<RecordingExport>,

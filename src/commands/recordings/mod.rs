@@ -144,7 +144,13 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             ];
             printable::get(context, &with_query("/recordings", &query), watch, list).await
         }
-        Verb::Show { id, watch } => printable::get(context, &path(&id, ""), watch, show).await,
+        Verb::Show { id, watch } => {
+            let (api, path) = (context.api()?, path(&id, ""));
+            let once = async || {
+                printable::show_whole(context.format, api.get(&path).await?, &["missing"], show)
+            };
+            watch.repeat(once).await
+        }
         Verb::Link { id, audit } => {
             let json = context
                 .api()?

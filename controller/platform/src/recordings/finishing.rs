@@ -64,6 +64,10 @@ impl Recording {
             );
         }
         self.keep_worker(facts, self.progress.needs_finish && may_start);
+        // Until its first finish nobody takes it for complete.
+        if self.progress.finished == 0 && !self.progress.needs_finish {
+            self.forget_given();
+        }
         let Some((is_done, summary)) = self
             .worker_status(facts.edges)
             .and_then(|it| Some((it.is_done, it.summary?)))
@@ -71,8 +75,10 @@ impl Recording {
             return;
         };
         let withheld = self.withheld();
+        let is_confirmed = !self.progress.needs_finish && self.forget_given();
         let it = &mut self.progress;
-        let is_changed = (it.gaps, it.missing_ms) != (summary.gaps, summary.missing_ms);
+        let is_changed =
+            is_confirmed || (it.gaps, it.missing_ms) != (summary.gaps, summary.missing_ms);
         let away = it.recorders.iter().find(|recorder| !recorder.is_done);
         let why_empty = match (it.streams, away) {
             (0, _) if let Some(why) = withheld => why.into(),

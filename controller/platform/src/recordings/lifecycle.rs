@@ -55,11 +55,13 @@ impl Recording {
                 self.note_interruption(facts);
                 self.note_orphaning(facts);
                 self.follow_publications(facts);
+                self.follow_confirmations(facts);
                 self.follow_directory(facts.edges);
                 self.follow_uploads(facts);
             }
             Phase::Finishing | Phase::Stored => {
                 self.follow_publications(facts);
+                self.follow_confirmations(facts);
                 self.follow_directory(facts.edges);
                 self.progress.needs_finish |= self.follow_uploads(facts);
                 self.finish(facts);
@@ -176,6 +178,7 @@ impl Recording {
             self.progress.deleted_ms = now_ms;
             self.progress.is_purged = self.progress.recorders.is_empty();
             self.progress.published.clear();
+            self.progress.confirmations.clear();
             self.progress.export = None;
             self.progress.egress = None;
             (self.progress.moving.iter_mut()).for_each(|other| other.unwanted_ms = now_ms);

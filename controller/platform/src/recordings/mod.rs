@@ -2,13 +2,14 @@
 //!
 //! * [`recording`]: what is stored; `lifecycle`: its phases; `recorders`, `finishing`: the work in them; `tasks`: its jobs.
 //! * `lead`: drives these, and sends the events; `retention`: its end.
-//! * `publications`: what it must have. `moving`: to another store. `recovery`: after a restore.
+//! * `publications`: what it must have; `confirmations`: who vouches for that. `moving`: to another store. `recovery`: after a restore.
 //! * `rules`: what edges need without a controller. `adoption`, `outage`: what they have done meanwhile.
 //! * `policies`: settings. `only_copies`: which edge has the only copy.
 //! * `links`: what replays are requested with. `view`: for the operator API.
 //! * `exporting`: as one file. `egress`: for LiveKit's API.
 
 mod adoption;
+mod confirmations;
 mod egress;
 mod exporting;
 mod finishing;
@@ -512,8 +513,6 @@ fn plan(
     author: Option<&Author>,
     facts: &Facts,
 ) -> Result<Recording, Error> {
-    /// A policy's recording begins with a stream that is at most this old, and so still in the caches.
-    const CACHED_MS: u64 = 8_000;
     let (now_ms, room) = (facts.now_ms, facts.room);
     if !room.exists {
         return Err(Error::NotFound(format!("room {name}")));
@@ -524,9 +523,7 @@ fn plan(
         .next()
         .map_or(0, |it| it.progress.ended_ms)
         .max(room.ended_ms);
-    let published_ms = room
-        .published_ms
-        .filter(|it| author.is_none() && *it + CACHED_MS >= now_ms);
+    let published_ms = room.published_ms.filter(|_| author.is_none());
     let near = room.origins.iter().find_map(|it| facts.edges.get(it));
     let near = near.map_or("", |it| &it.info.country);
     let store = stores::choose(stores, &name.tenant, room, near);
@@ -535,7 +532,7 @@ fn plan(
         id: longspan_store::archive::time_id(PREFIX, now_ms) + suffix,
         tenant: name.tenant.clone(),
         room: name.room.clone(),
-        started_ms: published_ms.unwrap_or(now_ms).max(earlier),
+        started_ms: longspan_room::recording::start_ms(now_ms, published_ms, earlier),
         started_by: author.map_or("policy", |it| &it.owner).into(),
         store: chosen.map(|it| it.name.clone()),
         progress: Progress {

@@ -113,7 +113,7 @@ impl Recording {
     }
 
     /// The publisher's own edge knows best.
-    fn merge_publication(&mut self, reporter: &NodeId, seen: &SeenPublication) {
+    pub(super) fn merge_publication(&mut self, reporter: &NodeId, seen: &SeenPublication) {
         let (Some(publication), Ok(edge)) = (&seen.publication, seen.edge.parse::<NodeId>()) else {
             return;
         };

@@ -100,11 +100,11 @@ impl Recording {
 
     /// Whether an edge that responds has still to report.
     pub(super) fn awaits_witness(&self, edges: &Edges) -> bool {
-        let mut waiting = self.progress.published.iter();
-        waiting.any(|known| {
-            let edge = edges.get(&known.edge).filter(|_| known.awaits_report());
-            edge.is_some_and(|edge| !edge.is_lost)
-        })
+        let published = self.progress.published.iter();
+        let publishers = published
+            .filter(|known| known.awaits_report())
+            .map(|known| &known.edge);
+        (publishers.chain(self.awaited())).any(|id| edges.get(id).is_some_and(|edge| !edge.is_lost))
     }
 
     /// The jobs that ask for the reports.
@@ -125,11 +125,13 @@ impl Recording {
                 room: self.room.to_string(),
                 until_ms: it.ended_ms,
                 wanted,
+                since_ms: 0,
             }));
             let id = self.witness_id();
             (edge.clone(), Job { id, task })
         };
-        wanted.into_iter().map(job).collect()
+        let jobs = wanted.into_iter().map(job);
+        jobs.chain(self.confirmation_jobs(edges)).collect()
     }
 
     /// Changes when more is asked, so that no earlier answer is taken for a new one.

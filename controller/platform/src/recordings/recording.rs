@@ -233,6 +233,21 @@ pub struct Progress {
     /// Edges have recorded some of it without a controller.
     #[serde(skip_serializing_if = "is_default")]
     pub outage: Option<Outage>,
+    /// The edges of its class that may have published more than is known.
+    #[serde(skip_serializing_if = "is_default")]
+    pub confirmations: BTreeMap<NodeId, Confirmation>,
+}
+
+/// Whether an edge has reported all that was published there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Confirmation {
+    /// It is asked whenever it has a session.
+    Awaited,
+    /// It has, and the next finish compares the recording with that.
+    Given,
+    /// It never will.
+    Abandoned,
 }
 
 /// What is known of the time without a controller.
@@ -373,12 +388,18 @@ impl Recording {
 
     /// Whether it is ready, and has all that was published.
     pub fn is_complete(&self) -> bool {
-        self.state() == RecordingState::Ready && self.progress.gaps == 0 && !self.is_in_doubt()
+        self.state() == RecordingState::Ready
+            && self.progress.gaps == 0
+            && self.progress.confirmations.is_empty()
+            && !self.is_in_doubt()
     }
 
     /// Whether more may be missing than its gaps show.
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.progress.has_unchecked || self.was_unobserved()
+        let mut confirmations = self.progress.confirmations.values();
+        self.progress.has_unchecked
+            || self.was_unobserved()
+            || confirmations.any(|it| *it != Confirmation::Given)
     }
 
     /// Whether something may have been published of which neither a controller nor a recorder knows.
@@ -410,6 +431,7 @@ impl Recording {
             || it.is_displaced
             || !it.events.is_empty()
             || it.moving.is_some()
+            || (it.confirmations.values()).any(|it| *it == Confirmation::Awaited)
             || self.pending_export().is_some()
             || it.recorders.iter().any(|it| !it.is_done)
     }

@@ -22,6 +22,7 @@ use crate::{
 use longspan_core::state::jobs::{RoomActivity, StreamClaim};
 use longspan_store::decode;
 
+mod confirmations;
 mod ephemeral;
 mod outages;
 
@@ -67,7 +68,8 @@ impl World {
                 down: &self.down,
                 webhooks: &["wh".into()],
             });
-            let jobs = self.recording.jobs(None);
+            let mut jobs = self.recording.jobs(None);
+            jobs.extend(self.recording.confirmation_jobs(&self.edges));
             for (_, job) in &jobs {
                 if let Some(Task::Finish(stored)) = &job.task {
                     self.finished = stored.clone();

@@ -80,6 +80,12 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
             "it may be incomplete: only its first {MAX_PUBLICATIONS} publications were checked"
         ));
     }
+    for edge in recording.missing() {
+        problems.push(format!(
+            "it may be incomplete: {} served its class; {}",
+            edge.node, edge.reason
+        ));
+    }
     if let Some(why) = recording.withheld().filter(|_| it.failure.is_none()) {
         problems.push(why.into());
     }
@@ -174,6 +180,7 @@ pub fn view(
                     .is_some_and(|worker| !worker.has_published)),
         recorders: recorders.collect(),
         problems,
+        missing: recording.missing(),
         export: recording.export_view(room, edges),
     }
 }

@@ -10,6 +10,7 @@ use longspan_proto::{
     share,
     snapshot::{RECORDING, RecordingRule},
 };
+use longspan_room::recording::{CACHED_MS, start_ms};
 use longspan_rooms::Room;
 use tokio::time::timeout;
 
@@ -20,8 +21,6 @@ use crate::recorder::Recorder;
 const MAX_RUNNING: usize = 200;
 // limit: recordings that wait for a controller | node: share | Another edge of the room records, or the start is refused
 const MAX_WAITING: usize = 2_000;
-/// The caches have this much of a stream, in ms.
-pub(super) const CACHED_MS: u64 = 8_000;
 /// The time that a job needs to begin, in ms.
 const MARGIN_MS: u64 = 1_000;
 /// How long an edge that cannot record waits for another one to begin.
@@ -52,7 +51,7 @@ impl Recorder {
         room: &Room,
         actor: &str,
     ) -> Result<api::Recording, RecordError> {
-        let id = self.begin(room, actor, unix_ms()).await?;
+        let id = self.begin(room, actor, None).await?;
         Ok(self.view(room.name(), &id))
     }
 
@@ -76,14 +75,14 @@ impl Recorder {
         Ok(self.view(name, &id))
     }
 
-    /// Returns the ID of the recording in progress. An empty `actor` is the policy.
+    /// Returns the ID of the recording in progress. An empty `actor` is the policy. For `published_ms` see [`start_ms`].
     pub(super) async fn begin(
         &self,
         room: &Room,
         actor: &str,
-        started_ms: u64,
+        published_ms: Option<u64>,
     ) -> Result<String, RecordError> {
-        let (name, mut states) = (room.name(), room.state());
+        let (name, mut states, now_ms) = (room.name(), room.state(), unix_ms());
         let rule = self.rule(name).await;
         let turn = self.starting.lock().await;
         let state = states.borrow().clone();
@@ -106,7 +105,7 @@ impl Recorder {
             .last()
             .map_or(0, |(action, _)| action.at_ms);
         let ended_ms = state.control.as_ref().map_or(0, |it| it.ended_ms);
-        let started_ms = started_ms.max(earlier_ms.max(ended_ms).saturating_add(1));
+        let started_ms = start_ms(now_ms, published_ms, earlier_ms.max(ended_ms));
         let new = RecorderReport {
             id: report::new_id(started_ms, rand::random()),
             tenant: name.tenant.to_string(),
@@ -192,7 +191,9 @@ impl Recorder {
         tracing::warn!(room = %name, recording = id, "no recorder is in reach; starting another recording");
         let ended = self.describe(name, id);
         self.stop_as_of(at_ms, name, id, None, at_ms).await?;
-        self.begin(room, ended.starter(), at_ms).await.map(drop)
+        self.begin(room, ended.starter(), Some(at_ms))
+            .await
+            .map(drop)
     }
 
     async fn stop_as_of(
@@ -407,6 +408,7 @@ impl Recorder {
             is_verifying: false,
             recorders: recorders.collect(),
             problems: vec!["it can be played when a controller answers again".into()],
+            missing: Vec::new(),
             export: None,
         }
     }

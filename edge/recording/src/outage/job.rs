@@ -160,6 +160,7 @@ impl Recorder {
                 room: room.clone(),
                 wanted: vec![known.clone()],
                 until_ms,
+                since_ms: 0,
             };
             self.streams.published(&witness).pop()
         };

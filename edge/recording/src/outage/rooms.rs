@@ -12,12 +12,12 @@ use longspan_clock::unix_ms;
 use longspan_proto::{
     backoff::Backoff, control::RoomState, ids::RoomName, snapshot::RecordingRule,
 };
-use longspan_room::recording::{Class, LONGEST_MS, stop_applies};
+use longspan_room::recording::{CACHED_MS, Class, LONGEST_MS, stop_applies};
 use longspan_rooms::{Room, survey::Question};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::{
-    actions::{CACHED_MS, RecordError, announced},
+    actions::{RecordError, announced},
     report::created_ms,
 };
 use crate::recorder::Recorder;
@@ -238,10 +238,7 @@ impl Follower<'_> {
         {
             return Ok(());
         }
-        let (now_ms, published_ms) = (unix_ms(), streams[0].claimed_ms);
-        let is_cached = (now_ms - CACHED_MS..now_ms).contains(&published_ms);
-        let started_ms = if is_cached { published_ms } else { now_ms };
-        if let Err(why) = recorder.begin(room, "", started_ms).await {
+        if let Err(why) = recorder.begin(room, "", Some(streams[0].claimed_ms)).await {
             tracing::warn!(room = %room.name(), %why, "cannot record a room");
             let pause = self.phase.backoff.next(RESTART, rand::random());
             self.phase.failed = Some((Instant::now() + pause, state.edges.clone()));

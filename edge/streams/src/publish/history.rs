@@ -68,10 +68,12 @@ impl History {
         let reports = of_room.filter_map(|(_, extent)| {
             let (has_ended, mut extent) = (has_ended(extent), extent.lock());
             let own = &extent.publication;
-            witness
-                .wanted
-                .iter()
-                .find(|other| (&other.stream, other.generation) == (&own.stream, own.generation))?;
+            let mut wanted = witness.wanted.iter();
+            if !(1..own.end_ms).contains(&witness.since_ms) {
+                wanted.find(|other| {
+                    (&other.stream, other.generation) == (&own.stream, own.generation)
+                })?;
+            }
             let report = extent.report(witness.until_ms, has_ended);
             extent.is_witnessed |= report.end_ms > 0;
             Some(report)
@@ -182,8 +184,8 @@ mod tests {
         let witness = Witness {
             tenant: "t".into(),
             room: "math".into(),
-            until_ms: 0,
             wanted,
+            ..Witness::default()
         };
         history.report(&witness);
         drop(extent);
@@ -191,6 +193,15 @@ mod tests {
         assert!(!history.awaits_witness(&rooms, 1_001) && !history.awaits_witness(&[], 0));
         assert_eq!(history.report(&witness)[0].end_ms, 1_000);
         assert!(!history.awaits_witness(&rooms, 1_000));
+        let since = |since_ms| Witness {
+            since_ms,
+            wanted: Vec::new(),
+            ..witness.clone()
+        };
+        assert_eq!(
+            [0, 999, 1_000].map(|ms| history.report(&since(ms)).len()),
+            [0, 1, 0]
+        );
     }
 
     #[test]

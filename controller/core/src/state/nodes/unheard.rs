@@ -59,8 +59,31 @@ impl Unheard {
 impl Nodes {
     /// Whether a room had users at an edge that is cut off.
     pub fn is_unheard(&self, cx: &Context, room: &RoomName) -> bool {
-        let edges = self.unheard.0.get(&room.to_string());
-        edges.is_some_and(|edges| edges.values().any(|until_ms| cx.now.unix_ms < *until_ms))
+        self.unheard_edges(cx, room).next().is_some()
+    }
+
+    /// Those edges.
+    pub fn unheard_edges<'a>(
+        &'a self,
+        cx: &Context,
+        room: &RoomName,
+    ) -> impl Iterator<Item = &'a NodeId> + use<'a> {
+        let (edges, now_ms) = (self.unheard.0.get(&room.to_string()), cx.now.unix_ms);
+        edges
+            .into_iter()
+            .flatten()
+            .filter_map(move |(edge, until_ms)| (now_ms < *until_ms).then_some(edge))
+    }
+
+    /// Whether a node is confined to a tenant, even if it is down.
+    pub fn is_tenant_edge(&self, id: &NodeId) -> bool {
+        match self.get(id) {
+            Some(node) => node.is_tenant_edge(),
+            None => self
+                .membership
+                .known()
+                .any(|(other, known)| other == id && known.info.tenant_edge.is_some()),
+        }
     }
 
     /// Whether a node may be serving classes that the controller does not know of.

@@ -73,6 +73,8 @@ pub struct RoomActivity {
     pub origins: BTreeSet<NodeId>,
     /// The edges that serve it.
     pub edges: BTreeSet<NodeId>,
+    /// The operator's edges that have its users, or had some when they were cut off.
+    pub occupied: BTreeSet<NodeId>,
     /// The recording that users are told of.
     pub announced: Option<String>,
     /// Its CDN.
@@ -141,6 +143,24 @@ pub fn is_published(state: &State, room: &RoomName, stream: &Stream) -> bool {
         .is_some_and(|it| it.streams.contains_key(stream))
 }
 
+/// The edges that have a room's users, or had some when they were cut off. Some may come twice.
+pub fn occupied_edges<'a>(
+    state: &'a State,
+    name: &RoomName,
+) -> impl Iterator<Item = &'a NodeId> + use<'a> {
+    let room = state.rooms.get(name).into_iter();
+    let origins = room
+        .clone()
+        .flat_map(|it| it.streams.values())
+        .map(|it| &it.resource.origin);
+    let edges = room
+        .flat_map(|it| &it.edges)
+        .filter(|(_, it)| it.viewers > 0 || it.members > 0);
+    origins
+        .chain(edges.map(|(id, _)| id))
+        .chain(state.nodes.unheard_edges(&state.cx, name))
+}
+
 /// The activity in a room.
 pub fn room_activity(state: &State, name: &RoomName) -> RoomActivity {
     let (room, control) = (state.rooms.get(name), state.policies.control(name));
@@ -173,6 +193,10 @@ pub fn room_activity(state: &State, name: &RoomName) -> RoomActivity {
             .collect(),
         origins: streams().map(|it| it.resource.origin.clone()).collect(),
         edges: edges().map(|(id, _)| id.clone()).collect(),
+        occupied: occupied_edges(state, name)
+            .filter(|id| !state.nodes.is_tenant_edge(id))
+            .cloned()
+            .collect(),
         announced: control.and_then(|it| it.recording.clone()),
         cdn: state.policies.cdn_setting_of(name).cloned(),
         transcoding: control
