@@ -7,64 +7,27 @@ use longspan_clock::unix_ms;
 use longspan_core::{parse, state::query};
 use longspan_proto::{
     control::{RoomAction, room_action::Change},
-    ids::{NodeId, RoomName, Stream, Tenant},
+    ids::{NodeId, RoomName, Stream},
     own_stream::is_own,
     time::Utc,
 };
 use longspan_room::{Details, is_overtaken};
-use longspan_store::{Author, Collection, Limit, Resource};
-use serde::{Deserialize, Serialize};
+use longspan_store::Author;
 
 use crate::{
     Error,
     classes::{Classes, class_id},
     context::Context,
     erasures::Erasures,
-    rooms::{Effect, Rooms, audit},
-    secrets::hashed,
+    rooms::{Rooms, audit, tables::ACCEPTED_MS},
     tenants::Tenants,
 };
-
-const DAY_MS: u64 = 24 * 3_600_000;
-/// An action whose time differs by more from the leader's is dropped, in ms.
-const ACCEPTED_MS: u64 = 30 * DAY_MS;
 
 /// An action that is further ahead of the leader's clock gets its time. One that is older was made without a controller.
 const PROMPT_MS: u64 = 5_000;
 
 /// Stands for a name in the audit log.
 const ERASED: &str = "(erased)";
-
-/// An action has been recorded.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Receipt {
-    /// The action's own time, Unix ms.
-    at_ms: u64,
-    /// Its class was over.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_void: bool,
-}
-
-impl Resource for Receipt {
-    const KIND: &str = "room action";
-    const KEYS: &[&str] = &["room-actions/{}/{}/{}"];
-    const LIMIT: Limit = Limit::per_tenant(
-        100_000,
-        "receipts of room actions",
-        "each lasts 31 days, and an action without one still applies",
-    );
-    /// The room, and the hash of the action's ID.
-    type Id = (RoomName, String);
-
-    fn tenant(&self, (room, _): &Self::Id) -> Option<Tenant> {
-        Some(room.tenant.clone())
-    }
-
-    /// With a day for the clock of the next leader.
-    fn has_expired(&self, now_ms: u64) -> bool {
-        self.at_ms + ACCEPTED_MS + DAY_MS < now_ms
-    }
-}
 
 /// A valid action, and what has happened since.
 struct Checked {
@@ -95,7 +58,6 @@ fn invalid(why: impl ToString) -> Error {
 /// See the [module](self).
 pub struct Actions {
     cx: Context,
-    receipts: Collection<Receipt>,
     tenants: Tenants,
     erasures: Erasures,
     rooms: Rooms,
@@ -112,7 +74,6 @@ impl Actions {
     ) -> Actions {
         Actions {
             cx: cx.clone(),
-            receipts: cx.leader.collection(),
             tenants: tenants.clone(),
             erasures: erasures.clone(),
             rooms: rooms.clone(),
@@ -124,44 +85,38 @@ impl Actions {
     /// worth another attempt.
     pub async fn record(&self, action: &RoomAction) -> Result<bool, Error> {
         let room = &parse::room("action", &action.tenant, &action.room).map_err(invalid)?;
-        let id = (room.clone(), hashed(&action.id));
-        if let Some(receipt) = self.receipts.read().await?.get(&id) {
-            return Ok(!receipt.is_void);
+        let tables = &self.rooms.tables;
+        if let Some(applies) = tables.receipt(room, &action.id).await? {
+            return Ok(applies);
         }
         let checked = self.check(room, action.clone()).await?;
-        let (author, at_ms) = (author(&checked)?, checked.action.at_ms);
-        let mut needs_receipt = true;
+        let author = author(&checked)?;
         match &action.change {
             Some(Change::Restrict(new)) if checked.erased.contains(&new.identity) => {
                 return Err(Error::Refused("its identity has been erased since".into()));
             }
-            Some(Change::Restrict(new)) => {
-                needs_receipt = new.permissions.is_none() || at_ms != action.at_ms
-            }
             Some(Change::End(_)) if checked.is_overtaken => {
-                self.rooms.end_permissions(room, at_ms).await?
+                self.rooms
+                    .end_permissions(room, checked.action.at_ms)
+                    .await?
             }
             _ => {}
         }
         let recorded = self.cx.change_state(|tx| {
-            if let Some(receipt) = self.receipts.get(tx, &id)? {
-                return Ok(!receipt.is_void);
-            }
-            let effect = match checked.is_overtaken {
-                true => Effect::Void,
-                false => self.rooms.apply(tx, room, &checked.action)?,
-            };
-            let receipt = Receipt {
-                at_ms: action.at_ms,
-                is_void: effect == Effect::Void,
-            };
-            let has_receipt = needs_receipt && self.receipts.put(tx, &id, &receipt).is_ok();
-            if has_receipt || effect == Effect::Changed {
+            let recorded = tables.record(
+                tx,
+                room,
+                &checked.action,
+                action.at_ms,
+                checked.is_overtaken,
+                unix_ms(),
+            )?;
+            if recorded.is_new {
                 audit(tx, &author, room, &checked.action, |name| {
                     checked.shown(name).to_owned()
                 });
             }
-            Ok(!receipt.is_void)
+            Ok(recorded.applies)
         });
         recorded.await
     }

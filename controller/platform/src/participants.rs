@@ -221,6 +221,7 @@ impl Participants {
             if !is_empty && control.started_ms == 0 {
                 let started = self.cx.change(|tx| {
                     self.rooms
+                        .tables
                         .update(tx, &name, |control| control.started_ms = unix_ms())
                 });
                 let _ = started.await;

@@ -1,9 +1,8 @@
 //! Reports joins, leaves and streams to the journals of their rooms, and keeps them on disk during an outage.
 //!
-//! * `queue`: one room's events. `report`: sends them. `files`: stores them.
+//! * `report`: sends a room's [`Queue`]. `files`: stores it.
 
 mod files;
-mod queue;
 mod report;
 
 use std::{
@@ -22,7 +21,7 @@ use longspan_proto::{
     control::{Erasure, RoomEvent, answer::Reply, query::Request},
     ids::{RoomName, SessionId},
 };
-use longspan_roomlog::journal::Reporter;
+use longspan_roomlog::journal::{Queue, Reporter};
 use longspan_rooms::{Room, Rooms, roster::Change};
 use longspan_task::essential;
 use parking_lot::Mutex;
@@ -33,7 +32,7 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use self::{files::Files, queue::Queue, report::RoomEvents};
+use self::{files::Files, report::RoomEvents};
 
 /// How long an edge that stops tries to report that its users have left.
 const LAST_REPORT: Duration = Duration::from_secs(1);

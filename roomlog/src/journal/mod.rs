@@ -8,6 +8,7 @@ mod backlog;
 mod encoding;
 mod erasure;
 mod late_visits;
+mod queue;
 mod reporter;
 #[cfg(test)]
 mod tests;
@@ -28,7 +29,7 @@ use longspan_proto::{
 };
 
 use self::backlog::Backlog;
-pub use self::reporter::Reporter;
+pub use self::{queue::Queue, reporter::Reporter};
 use crate::Refusal;
 
 /// An edge without a report or heartbeat for this long is lost. Longer than for presence, because a false leave stays on
@@ -79,7 +80,7 @@ pub struct Journal {
 
 impl Journal {
     /// An empty journal. Its numbers begin at the time in µs, above those of any earlier journal of the room.
-    pub(crate) fn new(now_ms: u64) -> Journal {
+    pub fn new(now_ms: u64) -> Journal {
         let last_seq = now_ms.saturating_mul(1_000);
         Journal {
             last_seq,
@@ -100,7 +101,7 @@ impl Journal {
     }
 
     /// Applies a change at this time of the log. Only a report has an answer.
-    pub(crate) fn apply(&mut self, now_ms: u64, change: Change) -> Option<Answer> {
+    pub fn apply(&mut self, now_ms: u64, change: Change) -> Option<Answer> {
         match change {
             Change::Report(report) => return Some(self.report(now_ms, report)),
             Change::Lost(lost) => {

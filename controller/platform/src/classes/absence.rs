@@ -43,6 +43,14 @@ pub(super) fn awaited(absences: &Absences) -> impl Iterator<Item = &String> {
 }
 
 impl End {
+    /// The journal has all events of an edge. `is_late`: some that belong to this class are in a later one.
+    pub fn confirm(&mut self, edge: &str, is_late: bool) {
+        match is_late {
+            true => self.unreported.insert(edge.into(), Absence::Late),
+            false => self.unreported.remove(edge),
+        };
+    }
+
     /// Adds the usage that was still missing. `answers`: the nodes that were read, and whether each has all its rows.
     pub(super) fn add_usage(
         &mut self,

@@ -87,6 +87,13 @@ pub struct End {
     pub unmeasured: Absences,
 }
 
+impl End {
+    /// Whether the attendance is called complete.
+    pub fn has_whole_attendance(&self) -> bool {
+        self.is_complete && self.unreported.is_empty()
+    }
+}
+
 /// Why a node's part is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -141,9 +148,7 @@ impl Class {
             attendance: match end {
                 None => AttendanceState::Live,
                 Some(_) if self.is_confined => AttendanceState::Confined,
-                Some(end) if end.is_complete && end.unreported.is_empty() => {
-                    AttendanceState::Complete
-                }
+                Some(end) if end.has_whole_attendance() => AttendanceState::Complete,
                 Some(_) => AttendanceState::Incomplete,
             },
         }

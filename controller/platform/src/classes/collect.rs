@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::{
     Classes,
-    class::{Absence, Attendance, Class, End, Visitor, class_id},
+    class::{Attendance, Class, End, Visitor, class_id},
     register::{self, Register},
 };
 use crate::{Error, events::RoomLogs, metering::split_within};
@@ -25,8 +25,6 @@ pub(crate) const CURSOR: &str = "(classes)";
 /// The visitors of one list as JSON, in bytes; and the lists in one transaction, below etcd's 1.5 MB.
 const LIST_BYTES: usize = MAX_VALUE - 1_024;
 const LISTS: usize = 16;
-/// A join that is less than this before its class's start was not reported late, in ms.
-const LATE_MS: u64 = 5_000;
 
 /// How often running classes without users are compared with their journals.
 const LOST_CHECK: Duration = Duration::from_secs(300);
@@ -192,42 +190,23 @@ impl Classes {
     }
 
     /// The class is committed with the last of its attendance.
-    async fn store(&self, mut class: Class, mut register: Register) -> Result<(), Error> {
+    async fn store(&self, mut class: Class, register: Register) -> Result<(), Error> {
         let (id, mut lists) = (class_id(&class.name(), class.started_ms), Vec::new());
-        if let Some(end) = register.end.take() {
-            let (is_complete, ended_ms) = (register.is_complete, end.at_ms.max(class.started_ms));
-            let presence = self.cx.backbone.inspect(query::presence).await?;
-            let nodes = register.edges.keys().cloned().collect();
-            // An edge that is neither lost nor a node any more has left in order.
-            let unreported = (register.edges.keys())
-                .filter(|edge| register.lost.contains(*edge) || presence.get(*edge) == Some(&false))
-                .map(|edge| (edge.clone(), Absence::Awaited))
-                .collect();
-            let visitors = register.visitors(ended_ms);
-            let stored = visitors.iter().filter(|_| !class.is_confined).cloned();
+        let presence = self.cx.backbone.inspect(query::presence).await?;
+        if let Some((mut end, visitors)) = register.finish(&presence) {
+            let stored = visitors.into_iter().filter(|_| !class.is_confined);
             for (number, list) in split_within(stored, LIST_BYTES).into_iter().enumerate() {
                 let list = Attendance {
                     tenant: class.tenant.clone(),
                     room: class.room.clone(),
                     started_ms: class.started_ms,
-                    ended_ms,
+                    ended_ms: end.at_ms,
                     visitors: list,
                 };
                 lists.push((Attendance::id(&id, number), list));
             }
-            let joins = visitors.iter().map(|Visitor(_, _, first_ms, ..)| *first_ms);
-            class.end = Some(End {
-                first_joined_ms: joins.min().filter(|ms| ms + LATE_MS < class.started_ms),
-                at_ms: ended_ms,
-                reason: end.reason,
-                participants: visitors.len() as u32,
-                participant_ms: visitors.iter().map(|Visitor(.., total_ms)| total_ms).sum(),
-                lists: lists.len(),
-                is_complete,
-                nodes,
-                unreported,
-                ..End::default()
-            });
+            end.lists = lists.len();
+            class.end = Some(end);
         }
         let save = |tx: &mut Transaction, lists: &[(String, Attendance)]| {
             lists

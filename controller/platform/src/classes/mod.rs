@@ -1,6 +1,6 @@
 //! Classes: each use of a room, with its attendance and usage. They are [history](longspan_store::archive).
 //!
-//! * `class`: what is stored; `register`: adds up attendance.
+//! * `class`: what is stored; [`register`]: adds up attendance.
 //! * `collect`: makes classes of the journals' events; `details`: answers requests.
 //! * `settle`: waits for the nodes that have served a class; `absence`: which are missing; `usage`: adds their traffic.
 
@@ -8,7 +8,7 @@ mod absence;
 pub mod class;
 mod collect;
 mod details;
-mod register;
+pub mod register;
 mod settle;
 mod usage;
 

@@ -4,24 +4,29 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::control::{Attendee, RoomEvent};
 
-use super::class::Visitor;
+use super::class::{Absence, End, Visitor};
 
 /// What a journal has in place of an erased identity.
 const ERASED: &str = "(erased)";
 
+/// A join that is less than this before its class's start was not reported late, in ms.
+const LATE_MS: u64 = 5_000;
+
 /// The events of a class so far.
 #[derive(Debug, Default)]
-pub(super) struct Register {
+pub struct Register {
+    /// Names the class.
     pub class_ms: u64,
+    /// The number of its first event.
     pub first_seq: u64,
     /// It has all events since the start.
     pub is_complete: bool,
     /// The event that ends it.
     pub end: Option<RoomEvent>,
     /// The edges in its events, each with the time of its earliest one.
-    pub edges: BTreeMap<String, u64>,
+    edges: BTreeMap<String, u64>,
     /// Those that fell silent while they had participants or streams.
-    pub lost: BTreeSet<String>,
+    lost: BTreeSet<String>,
     last_seq: u64,
     erased: Vec<String>,
     /// Each with the time of its join, while it is present.
@@ -29,7 +34,7 @@ pub(super) struct Register {
 }
 
 /// Adds the next event of a journal to the register of its class.
-pub(super) fn add(registers: &mut Vec<Register>, event: RoomEvent) {
+pub fn add(registers: &mut Vec<Register>, event: RoomEvent) {
     let is_about_room = event.identity.is_empty() && event.stream.is_empty();
     if registers
         .last()
@@ -134,6 +139,38 @@ impl Register {
                 self.is_complete = false;
             }
         }
+    }
+
+    /// The end of its class and the attendance, once it has ended. `presence`: as [`presence`](longspan_core::state::query::presence) has it.
+    pub fn finish(mut self, presence: &BTreeMap<String, bool>) -> Option<(End, Vec<Visitor>)> {
+        let (event, class_ms) = (self.end.take()?, self.class_ms);
+        // An edge that is neither lost nor a node any more has left in order.
+        let is_missing =
+            |edge: &&String| self.lost.contains(*edge) || presence.get(*edge) == Some(&false);
+        let missing = self.edges.keys().filter(is_missing);
+        let mut end = End {
+            at_ms: event.at_ms.max(class_ms),
+            reason: event.reason,
+            is_complete: self.is_complete,
+            nodes: self.edges.keys().cloned().collect(),
+            unreported: missing
+                .map(|edge| (edge.clone(), Absence::Awaited))
+                .collect(),
+            ..End::default()
+        };
+        let visitors = self.visitors(end.at_ms);
+        let joins = visitors.iter().map(|Visitor(_, _, first_ms, ..)| *first_ms);
+        end.first_joined_ms = joins.min().filter(|ms| ms + LATE_MS < class_ms);
+        end.participants = visitors.len() as u32;
+        end.participant_ms = visitors.iter().map(|Visitor(.., total_ms)| total_ms).sum();
+        Some((end, visitors))
+    }
+
+    /// Whether it has an edge's events from before this time.
+    pub fn has_events_before(&self, edge: &str, at_ms: u64) -> bool {
+        self.edges
+            .get(edge)
+            .is_some_and(|first_ms| *first_ms < at_ms)
     }
 
     /// Everybody's time until now, ordered by identity.

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::{
     Classes,
     absence::{Presence, awaited},
-    class::{Absence, Class, End},
+    class::{Class, End},
 };
 use crate::{Error, events::RoomLogs};
 
@@ -81,17 +81,11 @@ impl Classes {
             }
             let (found, _) = self.registers(logs, group, room, class.first_seq).await?;
             is_late |= found.iter().any(|later| {
-                later.class_ms != class.started_ms
-                    && later.edges.get(edge).is_some_and(|ms| *ms < end.at_ms)
+                later.class_ms != class.started_ms && later.has_events_before(edge, end.at_ms)
             });
         }
-        let confirm = |_, end: &mut End| {
-            match is_late {
-                true => end.unreported.insert(edge.into(), Absence::Late),
-                false => end.unreported.remove(edge),
-            };
-        };
-        self.update(&[class.id()], confirm).await
+        self.update(&[class.id()], |_, end| end.confirm(edge, is_late))
+            .await
     }
 
     /// Stores what follows from removed nodes and from the time.

@@ -9,7 +9,7 @@ use longspan_clock::unix_ms;
 use longspan_core::state::{controls::resource::Control, key::GroupId, query};
 use longspan_proto::{
     control::{
-        GroupErasure, JournalChange, JournalPage, JournalStatus, RoomEnd, WebhookCursor,
+        GroupErasure, JournalChange, JournalPage, JournalStatus, WebhookCursor,
         group_query::Request, journal_change::Change,
     },
     ids::RoomName,
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::{
     RoomLogs,
-    ending::{Outlook, end_reason, has_started_unseen, merge, overdue_end, permissions_end},
+    ending::{Outlook, end_reason, has_started_unseen, next_change, permissions_end},
 };
 use crate::{
     Error, classes,
@@ -116,11 +116,10 @@ impl RoomLogs {
         }
         let rooms = Vec::from_iter(due.iter().map(|(room, ..)| RoomName::clone(room)));
         let known = self.backbone.inspect(move |state| {
-            let outlook = Outlook {
-                is_just_back: query::is_just_back(state, group),
-                is_any_edge_away: query::is_any_edge_away(state),
-            };
-            (outlook, query::with_unseen_users(state, rooms))
+            (
+                Outlook::of(state, group),
+                query::with_unseen_users(state, rooms),
+            )
         });
         let (outlook, unseen) = known.await?;
         let mut steps = Vec::new();
@@ -147,38 +146,27 @@ impl RoomLogs {
         outlook: &Outlook,
         has_unseen_users: bool,
     ) -> Result<(), Error> {
-        let now_ms = unix_ms();
-        if let Some(backlog) = status.backlog {
-            let Some(rules) = merge(backlog, control, outlook, has_unseen_users, now_ms) else {
-                return Ok(());
-            };
-            if backlog.delay_ms > 0 {
-                self.erase_backlog(group, room).await?;
-            }
-            return self.change_journal(group, room, Change::Merge(rules)).await;
-        }
-        if has_started_unseen(status, control) {
+        if status.backlog.is_none() && has_started_unseen(status, control) {
             let start = |control: &mut Control| control.started_ms = status.started_ms;
             self.cx
-                .change(|tx| self.rooms.update(tx, room, start))
+                .change(|tx| self.rooms.tables.update(tx, room, start))
                 .await?;
         }
-        // A room whose users are cut off is not empty.
-        let is_certain =
-            |reason: &&str| *reason == "ended" || !(has_unseen_users || outlook.is_just_back);
-        let Some(reason) = end_reason(status, control, now_ms).filter(is_certain) else {
+        let Some(change) = next_change(status, control, outlook, has_unseen_users, unix_ms())
+        else {
             return Ok(());
         };
-        // The permissions go first, so that a leader that dies in between finds the room again.
-        self.rooms
-            .end_permissions(room, permissions_end(status, control))
-            .await?;
-        let end = RoomEnd {
-            last_seq: status.last_seq,
-            reason: reason.into(),
-            at_ms: overdue_end(status, control, now_ms),
-        };
-        self.change_journal(group, room, Change::End(end)).await
+        match status.backlog {
+            Some(backlog) if backlog.delay_ms > 0 => self.erase_backlog(group, room).await?,
+            Some(_) => {}
+            // The permissions go first, so that a leader that dies in between finds the room again.
+            None => {
+                self.rooms
+                    .end_permissions(room, permissions_end(status, control))
+                    .await?
+            }
+        }
+        self.change_journal(group, room, change).await
     }
 
     /// An edge may deliver its events before it is sent the erasures that it has missed.

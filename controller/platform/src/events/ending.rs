@@ -1,7 +1,9 @@
 //! When a class ends, and when the events that wait in a journal are merged (docs/decisions/events.md). Pure. Times are ms.
 
-use longspan_core::state::controls::resource::Control;
-use longspan_proto::control::{BacklogMerge, BacklogStatus, JournalStatus};
+use longspan_core::state::{State, controls::resource::Control, key::GroupId, query};
+use longspan_proto::control::{
+    BacklogMerge, BacklogStatus, JournalStatus, RoomEnd, journal_change::Change,
+};
 
 /// A room that opened by itself ends when it has been empty for this long, in ms.
 const EMPTY_MS: u64 = 20_000;
@@ -16,13 +18,46 @@ const MAX_WAIT_MS: u64 = 300_000;
 
 /// What the leader knows of the nodes, for the journals of one group.
 #[derive(Debug, Default)]
-pub(super) struct Outlook {
-    pub is_just_back: bool,
-    pub is_any_edge_away: bool,
+pub struct Outlook {
+    is_just_back: bool,
+    is_any_edge_away: bool,
 }
 
-/// How a backlog is merged; none: more of it may come. `has_unseen_users`: some of the room's users are cut off.
-pub(super) fn merge(
+impl Outlook {
+    /// As of now.
+    pub fn of(state: &State, group: GroupId) -> Outlook {
+        Outlook {
+            is_just_back: query::is_just_back(state, group),
+            is_any_edge_away: query::is_any_edge_away(state),
+        }
+    }
+}
+
+/// The merge or the end that is due in a journal. `has_unseen_users`: some of the room's users are cut off.
+pub fn next_change(
+    status: &JournalStatus,
+    control: &Control,
+    outlook: &Outlook,
+    has_unseen_users: bool,
+    now_ms: u64,
+) -> Option<Change> {
+    if let Some(backlog) = status.backlog {
+        return merge(backlog, control, outlook, has_unseen_users, now_ms).map(Change::Merge);
+    }
+    // A room whose users are cut off is not empty.
+    let is_certain =
+        |reason: &&str| *reason == "ended" || !(has_unseen_users || outlook.is_just_back);
+    Some(Change::End(RoomEnd {
+        reason: end_reason(status, control, now_ms)
+            .filter(is_certain)?
+            .into(),
+        last_seq: status.last_seq,
+        at_ms: overdue_end(status, control, now_ms),
+    }))
+}
+
+/// How a backlog is merged; none: more of it may come.
+fn merge(
     backlog: BacklogStatus,
     control: &Control,
     outlook: &Outlook,
@@ -71,7 +106,7 @@ pub(super) fn merge(
 }
 
 /// When a class that ends now would have ended with a controller; 0: about now.
-pub(super) fn overdue_end(status: &JournalStatus, control: &Control, now_ms: u64) -> u64 {
+fn overdue_end(status: &JournalStatus, control: &Control, now_ms: u64) -> u64 {
     let was_ended = control.ended_ms > status.started_ms;
     let limit_ms = match control.is_created() || (was_ended && control.created_ms > 0) {
         true => control.end_when_empty_ms.unwrap_or(CREATED_EMPTY_MS),

@@ -2,10 +2,10 @@
 //!
 //! * `delivery`: offers them to webhooks, and ends the journals of empty rooms.
 //! * `redelivery`: sends a webhook what it has not accepted within a day.
-//! * `ending`: when a class ends, and when the events of an outage are merged.
+//! * [`ending`]: when a class ends, and when the events of an outage are merged.
 
 mod delivery;
-mod ending;
+pub mod ending;
 mod redelivery;
 
 use std::time::Duration;

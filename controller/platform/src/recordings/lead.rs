@@ -184,7 +184,7 @@ impl Feature for Recordings {
     fn save(&self, tx: &mut Transaction, recording: &Recording) -> Result<(), Error> {
         let id = &recording.id;
         self.all.save(tx, id, recording)?;
-        self.rooms.update(tx, &recording.name(), |control| {
+        self.rooms.tables.update(tx, &recording.name(), |control| {
             match recording.progress.ended_ms {
                 // The one that the controller knew first continues, unless it is orphaned.
                 0 if (recording.progress.outage.is_some() || recording.progress.is_orphaned)

@@ -288,6 +288,7 @@ impl Recordings {
             // Concurrent starts conflict on the room's control. The cache may have that before it has the recording.
             if let Some(announced) = self
                 .rooms
+                .tables
                 .update(tx, name, |control| control.recording.clone())?
             {
                 self.all.get(tx, &announced)?;

@@ -59,7 +59,7 @@ impl Services {
         let id = request.dispatch_id;
         let deleted = self.cx.change_state(|tx| {
             tx.audit(author, Control::KIND, room, "called");
-            let deleted = self.rooms.update(tx, room, |control| {
+            let deleted = self.rooms.tables.update(tx, room, |control| {
                 control.dispatches.extract_if(.., |it| it.id == id).next()
             })?;
             deleted.ok_or_else(|| Error::NotFound(format!("dispatch {}", id.escape_debug())))

@@ -1,26 +1,25 @@
 //! Creates rooms, and keeps their settings. Each change is stored, then confirmed by the room's edges.
 //!
-//! * `moderation`: ends them, and restricts their participants and streams.
+//! * `moderation`: ends them, and restricts their participants and streams. [`tables`]: what that stores.
 
 mod moderation;
+pub mod tables;
 
 use std::{sync::Arc, time::Duration};
 
 use longspan_api::Applied;
 pub use longspan_api::moderation::{CLOSED_FOR, STOPPED_FOR};
 use longspan_clock::unix_ms;
-use longspan_core::state::{
-    controls::resource::{Control, Restriction},
-    query,
-};
+use longspan_core::state::{controls::resource::Control, query};
 use longspan_proto::{
     control::query::Request,
     ids::{Region, RoomName},
 };
-use longspan_store::{Author, BULK, Collection, Resource, Transaction};
+use longspan_store::{Author, BULK, Resource, Transaction};
 use tokio::time::sleep;
 
-pub(crate) use self::moderation::{Effect, audit};
+pub(crate) use self::moderation::audit;
+use self::tables::Tables;
 use crate::{Error, context::Context};
 
 /// A room's metadata, in bytes.
@@ -50,46 +49,31 @@ pub struct Settings {
     pub transcoding: Option<longspan_api::Transcoding>,
 }
 
-/// Creates a room without settings, unless it is created.
-fn open(control: &mut Control) {
-    if !control.is_created() {
-        *control = Control {
-            created_ms: unix_ms().max(control.ended_ms + 1),
-            ended_ms: control.ended_ms,
-            recording: control.recording.take(),
-            is_recording_interrupted: control.is_recording_interrupted,
-            ..Control::default()
-        };
-    }
-    control.used_ms = Some(unix_ms());
-}
-
 /// See the [module](self).
 #[derive(Clone)]
 pub struct Rooms {
     cx: Context,
-    controls: Collection<Control>,
-    restrictions: Collection<Restriction>,
+    pub(crate) tables: Tables,
 }
 
 impl Rooms {
     pub(crate) fn new(cx: &Context) -> Rooms {
         Rooms {
             cx: cx.clone(),
-            controls: cx.leader.collection(),
-            restrictions: cx.leader.collection(),
+            tables: Tables::new(&cx.leader),
         }
     }
 
     /// How a room was created or ended; none if it was neither.
     pub(crate) async fn control(&self, room: &RoomName) -> Result<Option<Arc<Control>>, Error> {
-        Ok(self.controls.read().await?.get(room).cloned())
+        Ok(self.tables.controls.read().await?.get(room).cloned())
     }
 
     /// Fails if the limit of rooms would refuse this one now. Requires the cache, as after [`control`](Self::control).
     pub(crate) fn check_limit(&self, room: &RoomName) -> Result<(), Error> {
         let mut discarded = Transaction::default();
         Ok(self
+            .tables
             .controls
             .put(&mut discarded, room, &Control::default())?)
     }
@@ -102,23 +86,22 @@ impl Rooms {
         author: &Author,
     ) -> Result<Applied, Error> {
         let created = self.confirmed(room, |tx| {
-            let mut control = self.controls.get(tx, room)?.unwrap_or_default();
-            open(&mut control);
-            control.decided_ms = control.decided_ms.max(unix_ms());
-            control.end_unjoined_ms = None;
-            control.metadata.clone_from(&settings.metadata);
-            control.p2p = settings.p2p;
-            control.home.clone_from(&settings.home);
-            control.transcoding.clone_from(&settings.transcoding);
-            control.starts_ms = settings.starts_ms;
-            control.expected.clone_from(&settings.expected);
-            if control.is_before_start(unix_ms()) {
-                control.started_ms = 0;
-            }
-            control.max_participants = settings.max_participants;
-            control.end_when_empty_ms = settings.end_when_empty.map(|time| time.as_millis() as u64);
             tx.audit(author, Control::KIND, room, "created");
-            Ok(self.controls.put(tx, room, &control)?)
+            self.tables.create(tx, room, unix_ms(), |control| {
+                control.end_unjoined_ms = None;
+                control.metadata.clone_from(&settings.metadata);
+                control.p2p = settings.p2p;
+                control.home.clone_from(&settings.home);
+                control.transcoding.clone_from(&settings.transcoding);
+                control.starts_ms = settings.starts_ms;
+                control.expected.clone_from(&settings.expected);
+                if control.is_before_start(unix_ms()) {
+                    control.started_ms = 0;
+                }
+                control.max_participants = settings.max_participants;
+                control.end_when_empty_ms =
+                    settings.end_when_empty.map(|time| time.as_millis() as u64);
+            })
         });
         created.await
     }
@@ -131,12 +114,12 @@ impl Rooms {
         change: impl Fn(&mut Control, bool) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let amended = self.confirmed(room, |tx| {
-            let mut control = self.controls.get(tx, room)?.unwrap_or_default();
+            let mut control = self.tables.controls.get(tx, room)?.unwrap_or_default();
             let is_new = !control.is_created();
-            open(&mut control);
+            tables::open(&mut control, unix_ms());
             change(&mut control, is_new)?;
             tx.audit(author, Control::KIND, room, "created");
-            Ok(self.controls.put(tx, room, &control)?)
+            Ok(self.tables.controls.put(tx, room, &control)?)
         });
         amended.await.map(drop)
     }
@@ -149,7 +132,8 @@ impl Rooms {
                 .is_some_and(|at_ms| at_ms <= unix_ms())
         };
         let due = Vec::from_iter(
-            self.controls
+            self.tables
+                .controls
                 .view()?
                 .find(Control::UNJOINED)
                 .filter(|(_, it)| is_due(it))
@@ -179,9 +163,11 @@ impl Rooms {
             for rooms in due.unwrap_or_default().chunks(BULK) {
                 let set =
                     |control: &mut Control| control.used_ms = control.is_created().then(unix_ms);
-                let recorded = self
-                    .cx
-                    .change(|tx| rooms.iter().try_for_each(|room| self.update(tx, room, set)));
+                let recorded = self.cx.change(|tx| {
+                    rooms
+                        .iter()
+                        .try_for_each(|room| self.tables.update(tx, room, set))
+                });
                 if let Err(why) = recorded.await {
                     tracing::debug!(%why, "cannot record the use of rooms");
                     break;
@@ -192,7 +178,7 @@ impl Rooms {
 
     /// Leaves only what keeps an ended room closed, and what its recording needs to end.
     pub(crate) fn forget(&self, tx: &mut Transaction, room: &RoomName) -> Result<(), Error> {
-        self.update(tx, room, |control| {
+        self.tables.update(tx, room, |control| {
             *control = Control {
                 ended_ms: control.ended_ms,
                 decided_ms: control.decided_ms,
@@ -201,22 +187,6 @@ impl Rooms {
                 ..Control::default()
             }
         })
-    }
-
-    /// Changes the control of a room, which need not have been created.
-    pub(crate) fn update<T>(
-        &self,
-        tx: &mut Transaction,
-        room: &RoomName,
-        change: impl FnOnce(&mut Control) -> T,
-    ) -> Result<T, Error> {
-        let before = self.controls.get(tx, room)?.unwrap_or_default();
-        let mut control = before.clone();
-        let result = change(&mut control);
-        if control != before {
-            self.controls.put_beyond_limit(tx, room, &control)?;
-        }
-        Ok(result)
     }
 
     /// Commits a change, and waits until the room's edges enforce it.

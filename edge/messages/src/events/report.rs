@@ -11,6 +11,7 @@ use longspan_proto::{
     },
 };
 use longspan_relay::node::Call;
+use longspan_roomlog::journal::Queue;
 use longspan_rooms::{Room, Rooms};
 use parking_lot::Mutex;
 use tokio::{
@@ -18,7 +19,6 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::queue::Queue;
 use crate::{
     leader::{self, Leader, LeaderError},
     leader_discovery::LeaderDiscovery,

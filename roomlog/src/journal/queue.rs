@@ -1,11 +1,12 @@
-//! One room's unreported events: since when they wait, and when they are written to disk. Pure. Times are Unix ms.
+//! An edge's unreported events of one room: since when they wait, and when they are written to disk. Pure. Times are Unix ms.
 
 use longspan_proto::{
     control::{Erasure, RoomEvent, StoredEvents},
     ids::{NodeId, RoomName},
     wire::room::{Answer, Request},
 };
-use longspan_roomlog::journal::{RETENTION, Reporter};
+
+use super::{RETENTION, Reporter};
 
 /// Events are late after this time, which an election or the creation of a group does not take.
 const LATE_MS: u64 = 5_000;
@@ -16,7 +17,9 @@ const REWRITE_MS: u64 = 5_000;
 /// A room whose journal has not answered for this long need not be followed.
 const STALLED_MS: u64 = 60_000;
 
-pub(super) struct Queue {
+/// See the [`Reporter`], to which this adds the time.
+#[derive(Debug)]
+pub struct Queue {
     reporter: Reporter,
     /// Since when there has been something to report, and from when on that is late.
     waiting: Option<(u64, u64)>,
@@ -28,6 +31,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// An empty one.
     pub fn new(reporter: Reporter) -> Queue {
         Queue {
             reporter,
@@ -38,6 +42,7 @@ impl Queue {
         }
     }
 
+    /// That of an earlier process.
     pub fn restore(edge: NodeId, stored: StoredEvents) -> Queue {
         let since_ms = stored.report.as_ref().map_or(0, |report| {
             let times = report.events.iter().map(|event| event.at_ms);
@@ -53,6 +58,7 @@ impl Queue {
         }
     }
 
+    /// Queues an event.
     pub fn push(&mut self, now_ms: u64, event: RoomEvent, has_controller: bool) {
         self.open = self
             .open
@@ -71,6 +77,7 @@ impl Queue {
         }
     }
 
+    /// Erases visits.
     pub fn erase(&mut self, erasure: &Erasure) {
         self.reporter.erase(erasure);
         self.written_ms = None;
@@ -100,6 +107,7 @@ impl Queue {
         request
     }
 
+    /// Takes the leader's answer.
     pub fn answered(&mut self, now_ms: u64, answer: &Answer) {
         if self.reporter.has_report() {
             self.written_ms = None;
@@ -124,14 +132,17 @@ impl Queue {
         now_ms.saturating_sub(self.waiting.map_or(now_ms, |(since_ms, _)| since_ms))
     }
 
+    /// Whether the next request is more than a heartbeat.
     pub fn has_report(&self) -> bool {
         self.reporter.has_report()
     }
 
+    /// Whether nobody is present, and everything is reported.
     pub fn is_finished(&self) -> bool {
         self.reporter.is_finished()
     }
 
+    /// Whether its events have waited for longer than a journal would keep them.
     pub fn has_expired(&self, now_ms: u64) -> bool {
         u128::from(self.waited_ms(now_ms)) >= RETENTION.as_millis()
     }
@@ -166,6 +177,7 @@ impl Queue {
         })
     }
 
+    /// Its file has to be written again.
     pub fn lost_file(&mut self) {
         self.written_ms = None;
     }
