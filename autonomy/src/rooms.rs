@@ -182,7 +182,8 @@ impl Rooms {
         })
     }
 
-    pub(crate) fn is_watched(&self, room: &RoomName) -> bool {
+    /// Whether this node serves a room.
+    pub fn is_watched(&self, room: &RoomName) -> bool {
         self.lock().rooms.contains_key(room)
     }
 
@@ -205,7 +206,7 @@ impl Rooms {
     }
 
     /// The states of all watched rooms.
-    pub(crate) fn states(&self) -> Vec<(RoomName, Arc<control::RoomState>)> {
+    pub fn states(&self) -> Vec<(RoomName, Arc<control::RoomState>)> {
         let state = self.lock();
         let rooms = state.rooms.iter();
         rooms

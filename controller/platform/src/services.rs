@@ -92,7 +92,7 @@ impl Services {
         let classes = Classes::new(&cx, &tenants, &erasures);
         let stores = Stores::new(&cx, &board);
         let recordings = Recordings::new(
-            &cx, &tenants, &erasures, &rooms, &webhooks, &classes, &board, &stores,
+            &cx, &tenants, &erasures, &rooms, &webhooks, &classes, &stores,
         );
         Services {
             routing: Routing(cx.clone()),

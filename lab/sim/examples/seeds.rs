@@ -36,6 +36,7 @@ fn main() -> ExitCode {
         Some("residency") => |seed| Plan::draw(seed, Size::Residency),
         Some("border") => |seed| Plan::draw(seed, Size::Border),
         Some("school") => |seed| Plan::draw(seed, Size::School),
+        Some("moderation") => |seed| Plan::draw(seed, Size::Moderation),
         Some("day") => |seed| Plan::draw(seed, Size::LongPartition(Duration::from_hours(24))),
         Some("backbone") => |seed| Plan::draw(seed, Size::SMALL),
         Some("mesh") => |seed| Plan::draw(seed, Size::MESH),
@@ -68,12 +69,15 @@ fn main() -> ExitCode {
         };
         match run_watched(&plan, &watch) {
             Ok(outcome) => println!(
-                "seed {seed}: {} events, {} frames seen, {} false downs, {} paths and {} tracks moved, {:.1} s, digest {:016x}",
+                "seed {seed}: {} events, {} frames seen, {} false downs, {} paths and {} tracks moved, {} bans, {} of {} classes complete, {:.1} s, digest {:016x}",
                 outcome.events,
                 outcome.frames,
                 outcome.false_downs,
                 outcome.switches,
                 outcome.moves,
+                outcome.bans,
+                outcome.classes.0,
+                outcome.classes.1,
                 began.elapsed().as_secs_f64(),
                 outcome.hash
             ),
@@ -92,7 +96,7 @@ fn main() -> ExitCode {
 
 fn wrong() -> ExitCode {
     eprintln!(
-        "usage: seeds forwarding|lossy|residency|border|school|day|backbone|mesh|big|halves [COUNT [FIRST]]"
+        "usage: seeds forwarding|lossy|residency|border|school|moderation|day|backbone|mesh|big|halves [COUNT [FIRST]]"
     );
     ExitCode::from(2)
 }

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// As in `relay/src/control/client.rs`.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Wall clocks differ by up to this.
 const SKEW_MS: u64 = 1_000;
 
@@ -66,6 +66,7 @@ impl World {
             HubEvent::Timeout(request) => {
                 let timeout = state::ClaimError::Unavailable("no response".into());
                 self.proposal_answered(node, request, Err(timeout));
+                self.actions_answered(node, request, None);
             }
         }
     }
@@ -138,7 +139,7 @@ impl World {
             Output::Release(room, stream, generation) => {
                 self.send_release(node, room, stream, generation)
             }
-            Output::Record(_) => unreachable!("nobody moderates"),
+            Output::Record(actions) => self.deliver_actions(node, actions),
             Output::Room(room, _) => self.room_changed(node, room),
             Output::Routes => self.update_routes(node),
             Output::Save if state.is_hung => {}

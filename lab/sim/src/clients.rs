@@ -490,6 +490,9 @@ impl World {
         let Some(at) = self.viewer_of.get(&local).copied() else {
             return self.member_receives(local, &event);
         };
+        if matches!(event, LocalEvent::Frame { .. }) {
+            self.user_receives(at);
+        }
         let viewer = &mut self.viewers[at];
         if let LocalEvent::Path(path) = &event {
             viewer.moves += u64::from(!viewer.seen.path.is_empty() && viewer.seen.path != *path);

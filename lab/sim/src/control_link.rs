@@ -223,6 +223,9 @@ impl World {
                     ToNode::Claimed(Requester::Publisher(stream), answer) => {
                         self.claimed(stream, answer)
                     }
+                    ToNode::Recorded(number, unreached) => {
+                        self.actions_answered(node, number, unreached)
+                    }
                     ToNode::Broken(leader) => self.session_ended(node, leader),
                 }
             }

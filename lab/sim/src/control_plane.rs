@@ -18,7 +18,7 @@ use longspan_core::{
     },
 };
 use longspan_proto::{
-    control::to_node,
+    control::{RoomAction, to_node},
     ids::{Generation, NodeId, RoomName, Stream},
     time::Time,
 };
@@ -62,6 +62,10 @@ pub(crate) enum FromNode {
         stream: Stream,
         generation: Generation,
     },
+    /// A delivery with its number.
+    Actions(u64, Vec<RoomAction>),
+    /// The answer to the query with this number.
+    Confirmed(u64),
     /// The connection broke.
     Left,
 }
@@ -69,6 +73,8 @@ pub(crate) enum FromNode {
 pub(crate) enum ToNode {
     Message(Box<to_node::Message>),
     Claimed(Requester, Result<Granted, state::ClaimError>),
+    /// A delivery is recorded, and these edges are unreached; none: it has failed.
+    Recorded(u64, Option<BTreeSet<usize>>),
     /// The controller closed the session, or does not lead: then with the leader, if it knows it.
     Broken(Option<usize>),
 }
@@ -626,6 +632,8 @@ impl World {
                 };
                 self.control(c, input);
             }
+            FromNode::Actions(number, actions) => self.record_actions(c, node, number, &actions),
+            FromNode::Confirmed(number) => self.confirmed(node, number),
             FromNode::Left => {
                 if controller.conns.remove(&conn).is_some() {
                     self.control(c, Input::Disconnected(conn));

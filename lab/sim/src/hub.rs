@@ -23,7 +23,9 @@ pub(crate) struct Hub {
     pub claims: BTreeMap<u64, usize>,
     /// The claim of each request to a controller that has no answer yet.
     pub proposals: BTreeMap<u64, u64>,
-    /// Those that no controller has received yet.
+    /// The request that delivers actions, until it has an answer.
+    pub delivery: Option<u64>,
+    /// The releases that no controller has received yet.
     pub releases: BTreeSet<(RoomName, Stream, Generation)>,
 }
 
@@ -67,6 +69,7 @@ impl Hub {
             calls: BTreeMap::new(),
             claims: BTreeMap::new(),
             proposals: BTreeMap::new(),
+            delivery: None,
             releases: BTreeSet::new(),
         }
     }

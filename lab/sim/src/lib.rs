@@ -1,5 +1,5 @@
 //! A whole backbone in virtual time. It runs the product's pure code (forwarding, probing, dialing, a node's session and autonomy,
-//! the life cycle of recordings, the controller's state over the real store engine) over the lab's model of the network.
+//! room actions, journals, the life cycle of recordings, the controller's state over the real store engine) over the lab's model of the network.
 //!
 //! One seed gives all randomness, and nothing reads a clock or starts a thread: the same seed and operations give the same
 //! run, bit for bit ([`World::hash`]).
@@ -13,10 +13,11 @@
 //! * [`storm`]: thousands of nodes reconnect to a new leader that is short of CPU time.
 //!
 //! Not run but modelled: QUIC (`pipe`: streams over packets; `connection`: the handshake), the drivers' loops (`session_driver`,
-//! `probing`, `datagrams`, `node`, `packets`, `outgoing`, `autonomy`, `registry_calls`), the election (`control_plane`) and room logs (`logs`).
+//! `probing`, `datagrams`, `node`, `packets`, `outgoing`, `autonomy`, `registry_calls`, `users`, `moderation`, `attendance`), the election (`control_plane`) and room logs (`logs`).
 //! With [`Setup::quic`], relays use the QUIC library and congestion control instead of `pipe`.
 //! Each module names the code it replaces.
 
+mod attendance;
 mod autonomy;
 mod border;
 mod claims;
@@ -36,6 +37,7 @@ mod impairment;
 pub mod invariants;
 mod layout;
 mod logs;
+mod moderation;
 mod node;
 mod op;
 mod outgoing;
@@ -46,6 +48,7 @@ mod probing;
 mod queue;
 pub mod quic;
 mod recordings;
+mod records;
 mod registry_calls;
 mod residency;
 mod rng;
@@ -58,6 +61,7 @@ mod static_tables;
 mod store;
 pub mod storm;
 mod upload;
+mod users;
 mod world;
 
 pub use clients::FRAME_EVERY;

@@ -12,7 +12,7 @@ use longspan_relay::forward::{Input, LocalEvent, LocalKey, RoomTickets};
 
 use crate::World;
 
-fn room_name(tenant: &str, room: &str) -> RoomName {
+pub(crate) fn room_name(tenant: &str, room: &str) -> RoomName {
     RoomName {
         tenant: tenant.parse().expect("a name"),
         room: room.parse().expect("a name"),
@@ -56,6 +56,19 @@ impl World {
         self.members(group)
             .into_iter()
             .find(|it| self.runs(it.1) && !self.nodes[it.1].is_hung)
+    }
+
+    /// The member of a group that reaches a majority.
+    pub(crate) fn quorum_leader(&self, group: u64) -> Option<usize> {
+        let members = Vec::from_iter(self.members(group).into_iter().map(|it| it.1));
+        let has_majority = |own: &usize| {
+            2 * members
+                .iter()
+                .filter(|other| self.reaches(*own, **other))
+                .count()
+                > members.len()
+        };
+        members.iter().copied().find(has_majority)
     }
 
     /// The relays that store a room's log.

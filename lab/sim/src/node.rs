@@ -266,6 +266,7 @@ impl World {
                 viewer.key = None;
             }
         }
+        self.lose_users(node);
         self.checker.forget(node);
     }
 
@@ -280,6 +281,7 @@ impl World {
             self.set_table_of(node, &|_| 100);
         }
         self.reconnect_users(node);
+        self.restore_events(node);
     }
 
     pub(crate) fn mark_backups(&mut self, node: usize, boot: u64) {

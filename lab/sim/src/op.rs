@@ -56,9 +56,21 @@ pub enum Action {
     Misdrain,
     /// A further publisher of stream `a` comes to edge `b`, and leaves at the end. The quotient of `b` is its identity.
     Teach,
+    /// A user comes to edge `b` for the room of stream `a`, and leaves at the end. The quotient of `b` is her identity; 0 is the teacher.
+    Attend,
+    /// A teacher at edge `b` bans an identity in that room. The numbers are those of [`Attend`](Action::Attend).
+    Ban,
+    /// An operator does.
+    OperatorBan,
+    /// A teacher at edge `b` ends the room of stream `a`.
+    End,
+    /// An operator does.
+    OperatorEnd,
+    /// An operator creates it for the next class.
+    Create,
 }
 
-const NAMES: [(Action, &str); 24] = [
+const NAMES: [(Action, &str); 30] = [
     (Action::Publish, "publish"),
     (Action::View, "view"),
     (Action::ExtendCatalogs, "say"),
@@ -83,6 +95,12 @@ const NAMES: [(Action, &str); 24] = [
     (Action::Misconfine, "misconfine"),
     (Action::Misdrain, "misdrain"),
     (Action::Teach, "teach"),
+    (Action::Attend, "attend"),
+    (Action::Ban, "ban"),
+    (Action::OperatorBan, "operator-ban"),
+    (Action::End, "end"),
+    (Action::OperatorEnd, "operator-end"),
+    (Action::Create, "create"),
 ];
 
 /// An operation that begins at `at` and ends `for_` later.
@@ -103,7 +121,13 @@ pub struct Op {
 impl Action {
     /// Whether it may interrupt viewers.
     pub fn is_fault(self) -> bool {
-        !matches!(self, Action::View | Action::Teach | Action::ExtendCatalogs)
+        use Action::{
+            Attend, Ban, Create, End, ExtendCatalogs, OperatorBan, OperatorEnd, Teach, View,
+        };
+        !matches!(
+            self,
+            View | Teach | ExtendCatalogs | Attend | Ban | OperatorBan | End | OperatorEnd | Create
+        )
     }
 }
 

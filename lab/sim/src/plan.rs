@@ -43,6 +43,8 @@ pub enum Size {
     Border,
     /// A few minutes in which classes start, move and end while borders close, and controllers or the store fail.
     School,
+    /// The same with pauses, in which teachers and operators ban students and end classes, and attendance is recorded.
+    Moderation,
     /// One closed border that outlasts this `controller.snapshot_max_age`.
     LongPartition(Duration),
     /// All of the product's pure code, over the regions of the matrix.
@@ -114,6 +116,7 @@ impl Plan {
             Size::Residency => residency_ops(&mut rng),
             Size::Border => border::ops(seed, &mut rng),
             Size::School => school::ops(seed, &mut rng),
+            Size::Moderation => school::moderated(seed, &mut rng),
             Size::LongPartition(max_age) => school::long_partition(seed, max_age, &mut rng),
             Size::Backbone {
                 edges,
@@ -153,7 +156,7 @@ impl Plan {
             Size::Lossy => forwarding_world(self.seed, true),
             Size::Residency => residency_world(self.seed),
             Size::Border => border::world(self.seed, SETTLE),
-            Size::School => school::world(self.seed, SETTLE, None),
+            Size::School | Size::Moderation => school::world(self.seed, SETTLE, None),
             Size::LongPartition(max_age) => school::world(self.seed, SETTLE, Some(max_age)),
             Size::Backbone {
                 relays,
@@ -182,6 +185,7 @@ impl fmt::Display for Plan {
             Size::Residency => "residency_holds_for_media_and_messages",
             Size::Border => "classes_outlast_a_bad_day_at_the_border",
             Size::School => "classes_start_without_a_controller",
+            Size::Moderation => "bans_hold_and_complete_attendance_is_true",
             Size::LongPartition(max_age) => {
                 write!(f, "SIM_PARTITION_S={} ", max_age.as_secs())?;
                 "admissions_stop_when_a_partition_outlasts_the_snapshot"

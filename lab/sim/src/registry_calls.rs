@@ -108,8 +108,28 @@ impl World {
             &self.nodes[edge],
         );
         let paths = state.hub.as_ref()?.core.paths(&state.routes, registry);
-        let call = paths.iter().find_map(|path| {
-            let (mut at, mut links) = (edge, Vec::new());
+        let call = self.working_call(id, edge, relay, &paths)?;
+        self.send_on(
+            edge,
+            &call,
+            relay,
+            Input::Called(id, self.layout.name(edge).clone(), None),
+        );
+        let accepted = HubEvent::Arrive(id, Input::Registry(registry.clone(), true));
+        self.schedule_hub(edge, self.now + call.one_way * 2, accepted);
+        Some(call)
+    }
+
+    /// A call on the first of these paths that works.
+    fn working_call(
+        &self,
+        id: u64,
+        from: usize,
+        relay: usize,
+        paths: &[Vec<NodeId>],
+    ) -> Option<Call> {
+        paths.iter().find_map(|path| {
+            let (mut at, mut links) = (from, Vec::new());
             for next in path.iter().map(|node| self.layout.index(node)) {
                 let link = self.link_of(std::mem::replace(&mut at, next), next)?;
                 links.push((link, self.links[link].conns[0]));
@@ -122,16 +142,15 @@ impl World {
                 one_way,
             })
             .filter(|call| self.carries(call))
-        })?;
-        self.send_on(
-            edge,
-            &call,
-            relay,
-            Input::Called(id, self.layout.name(edge).clone(), None),
-        );
-        let accepted = HubEvent::Arrive(id, Input::Registry(registry.clone(), true));
-        self.schedule_hub(edge, self.now + call.one_way * 2, accepted);
-        Some(call)
+        })
+    }
+
+    /// Whether a node gets an answer from another one now, over its own routes.
+    pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
+        let paths = || self.nodes[from].paths(self.layout.name(from), self.layout.name(to));
+        self.runs(from)
+            && self.runs(to)
+            && (from == to || self.working_call(0, from, to, &paths()).is_some())
     }
 
     fn carries(&self, call: &Call) -> bool {

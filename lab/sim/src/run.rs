@@ -52,6 +52,10 @@ pub struct Outcome {
     pub confined_messages: u64,
     /// See [`World::autonomous_starts`].
     pub autonomous_starts: u64,
+    /// Bans that have succeeded.
+    pub bans: usize,
+    /// Classes whose attendance is called complete, and all that have ended.
+    pub classes: (usize, usize),
 }
 
 /// A broken invariant, or a panic of a core.
@@ -77,7 +81,10 @@ type Watch<'a> = &'a dyn Fn(Duration);
 
 /// Plays a plan to its end.
 fn play(plan: &Plan, watch: Watch<'_>) -> Outcome {
-    if matches!(plan.size, Size::School | Size::LongPartition(_)) {
+    if matches!(
+        plan.size,
+        Size::School | Size::Moderation | Size::LongPartition(_)
+    ) {
         return play_classes(plan, watch);
     }
     let mut world = plan.world();
@@ -134,9 +141,16 @@ fn play_classes(plan: &Plan, watch: Watch<'_>) -> Outcome {
     let mut world = plan.world();
     let (began, mut fault) = (world.now, world.now);
     let (mut operations, mut classes) = (Operations::default(), Classes::default());
+    let is_moderated = plan.size == Size::Moderation;
+    if is_moderated {
+        world.tick();
+    }
     let mut run_until = |world: &mut World, until, fault| loop {
         world.check();
-        classes.check(world, fault);
+        match is_moderated {
+            true => world.check_rooms_open(),
+            false => classes.check(world, fault),
+        }
         if until <= world.now {
             break;
         }
@@ -152,6 +166,7 @@ fn play_classes(plan: &Plan, watch: Watch<'_>) -> Outcome {
     }
     run_until(&mut world, began + plan.end() + IDLE_AFTER, fault);
     world.check_idle();
+    world.check_settled();
     outcome(&world)
 }
 
@@ -179,6 +194,7 @@ fn phases(plan: &Plan) -> Vec<(Duration, usize, Phase)> {
 }
 
 fn outcome(world: &World) -> Outcome {
+    let classes = world.records.classes.values();
     Outcome {
         hash: world.hash(),
         events: world.events(),
@@ -189,6 +205,14 @@ fn outcome(world: &World) -> Outcome {
         switches: world.switches(),
         moves: world.moved(),
         autonomous_starts: world.autonomous_starts,
+        bans: world.records.bans.len(),
+        classes: (
+            classes
+                .clone()
+                .filter(|(end, _)| end.has_whole_attendance())
+                .count(),
+            classes.len(),
+        ),
     }
 }
 
@@ -236,6 +260,7 @@ fn repair(world: &mut World) {
 struct Operations {
     viewers: Vec<(usize, usize)>,
     publishers: BTreeMap<usize, usize>,
+    users: BTreeMap<usize, usize>,
     /// The operations that have let a node through a closed border.
     slipped: Vec<usize>,
 }
@@ -248,6 +273,8 @@ impl Operations {
         let link = (op.a % links as u64) as usize;
         let node = (op.a % nodes as u64) as usize;
         let relay = (op.a % relays as u64) as usize;
+        let (stream, edges) = (op.a as usize % world.streams.len(), nodes - relays);
+        let (edge, identity) = (relays + op.b as usize % edges, op.b as usize / edges);
         world.digest(n as u64);
         match op.action {
             Action::Publish => {
@@ -257,9 +284,19 @@ impl Operations {
                     false => world.publish(stream),
                 }
             }
+            Action::Attend if begins => {
+                let user = world.add_user(edge, stream, format!("user-{identity}"), identity == 0);
+                self.users.insert(n, user);
+            }
+            Action::Attend => world.records.users[self.users[&n]].is_wanted = false,
+            Action::Ban | Action::OperatorBan | Action::End | Action::OperatorEnd => {
+                let banned = matches!(op.action, Action::Ban | Action::OperatorBan)
+                    .then(|| format!("user-{identity}"));
+                let edge = matches!(op.action, Action::Ban | Action::End).then_some(edge);
+                world.moderate(world.streams[stream].room.clone(), banned, edge);
+            }
+            Action::Create => world.create_room(world.streams[stream].room.clone()),
             Action::Teach if begins => {
-                let (stream, edges) = (op.a as usize % world.streams.len(), nodes - relays);
-                let (edge, identity) = (relays + op.b as usize % edges, op.b as usize / edges);
                 let publisher = world.add_publisher(stream, edge, format!("teacher-{identity}"));
                 self.publishers.insert(n, publisher);
                 world.publish(publisher);

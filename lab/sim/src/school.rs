@@ -1,6 +1,6 @@
 //! Classes that start, reconnect, move and end while their country has no controller (docs/decisions/autonomy.md).
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use longspan_core::state::resource::Scope;
 use longspan_lab::wan::Profile;
@@ -20,6 +20,8 @@ const ROOMS: [Option<(&str, Scope)>; 8] = [
     Some(("SG", Scope::Media)),
 ];
 const OUT_OF_REACH: u64 = ROOMS.len() as u64 - 1;
+const UNCONFINED: u64 = 4;
+const EDGES: u64 = 4;
 /// Outages, with calm between them.
 const EPISODES: usize = 3;
 /// The delay to a leader for which publishers do not wait.
@@ -57,22 +59,44 @@ pub(crate) fn world(seed: u64, settle: Duration, max_age: Option<Duration>) -> W
 
 /// Outages that come and go, with failures within the country.
 pub(crate) fn ops(seed: u64, rng: &mut Rng) -> Vec<Op> {
-    let (mut day, mut at) = (Day::new(seed, rng), 15_000);
-    for _ in 0..EPISODES {
-        // Shorter than a ping's timeout, than a lease, and longer than all that nodes wait for.
-        let lasts = day.about(&[2_000, 8_000, 50_000, 80_000]);
-        day.outage(at, lasts);
-        let mut next = day.rng.below(40_000);
-        while next < lasts {
-            next += day.domestic_fault(at + next) + day.about(&[10_000, 40_000]);
-        }
-        at += lasts + day.about(&[1_000, 12_000, 40_000]);
-    }
+    let mut day = Day::new(seed, rng);
+    let at = day.outages();
     for room in 0..OUT_OF_REACH {
         let mut next = day.about(&[2_000, 20_000, 50_000]);
         while next < at {
             next = day.class(room, next) + day.about(&[1_000, 30_000]);
         }
+    }
+    day.ops
+}
+
+/// The same outages and some pauses, with moderated classes in the rooms that have no residency.
+pub(crate) fn moderated(seed: u64, rng: &mut Rng) -> Vec<Op> {
+    let mut day = Day::new(seed, rng);
+    let at = day.outages();
+    day.ops.retain(|op| op.action.is_fault());
+    for _ in 0..day.rng.below(4) {
+        let (start, lasts) = (day.rng.below(at), day.about(&[500, 4_000, 20_000]));
+        let action = day
+            .rng
+            .pick(&[Action::Stop, Action::Kill, Action::CutOneWay]);
+        let [a, b] = [(); 2].map(|()| day.rng.below(1 << 20));
+        day.push(start, lasts, action.unwrap_or(Action::Stop), a, b);
+    }
+    let changes = Vec::from_iter(
+        day.ops
+            .iter()
+            .flat_map(|op| [op.at, op.at + op.for_])
+            .map(|at| at.as_millis() as u64),
+    );
+    for room in 0..UNCONFINED {
+        let (mut next, mut students) = (day.about(&[2_000, 20_000]), 1..4);
+        while next < at {
+            next = day.moderated_class(room, next, students.clone(), &changes)
+                + day.about(&[2_000, 10_000, 30_000]);
+            students = students.end..students.end + 3;
+        }
+        day.push(next.max(at + 30_000), 0, Action::OperatorEnd, room, 0);
     }
     day.ops
 }
@@ -119,6 +143,22 @@ impl Day<'_> {
             rng,
             ops: Vec::new(),
         }
+    }
+
+    /// Returns their end.
+    fn outages(&mut self) -> u64 {
+        let mut at = 15_000;
+        for _ in 0..EPISODES {
+            // Shorter than a ping's timeout, than a lease, and longer than all that nodes wait for.
+            let lasts = self.about(&[2_000, 8_000, 50_000, 80_000]);
+            self.outage(at, lasts);
+            let mut next = self.rng.below(40_000);
+            while next < lasts {
+                next += self.domestic_fault(at + next) + self.about(&[10_000, 40_000]);
+            }
+            at += lasts + self.about(&[1_000, 12_000, 40_000]);
+        }
+        at
     }
 
     fn outage(&mut self, at: u64, lasts: u64) {
@@ -185,6 +225,55 @@ impl Day<'_> {
             let (at, edge) = (start + self.rng.below((end - start) / 2), self.edge());
             self.push(at, end + 10_000 - at, Action::View, edge, room);
         }
+        end
+    }
+
+    /// Returns its end. `changes`: when faults begin or end, soon after which bans are most at risk.
+    fn moderated_class(
+        &mut self,
+        room: u64,
+        start: u64,
+        students: Range<u64>,
+        changes: &[u64],
+    ) -> u64 {
+        let (lasts, own) = (self.about(&[20_000, 60_000]), self.edge());
+        let end = start + lasts;
+        self.push(start - 1_000, 0, Action::Create, room, 0);
+        self.push(start, lasts + 1_000, Action::Attend, room, own);
+        let changes = Vec::from_iter(
+            changes
+                .iter()
+                .copied()
+                .filter(|at| (start..end).contains(at)),
+        );
+        for student in students.map(|identity| identity * EDGES) {
+            let mut at = start + self.rng.below(lasts / 2);
+            while at < end {
+                let (stays, edge) = (self.about(&[5_000, 20_000, 60_000]), self.edge());
+                self.push(
+                    at,
+                    stays.min(end + 5_000 - at),
+                    Action::Attend,
+                    room,
+                    student + edge,
+                );
+                at += stays + self.rng.below(8_000);
+            }
+            let after_change = self.rng.pick(&changes).map(|at| at + self.rng.below(8_000));
+            let at = after_change
+                .filter(|_| self.rng.percent(70))
+                .unwrap_or(start + self.rng.below(lasts));
+            if let Some(Some(action)) =
+                self.rng
+                    .pick(&[Some(Action::Ban), Some(Action::OperatorBan), None])
+            {
+                self.push(at, 0, action, room, student + own);
+            }
+        }
+        let action = self
+            .rng
+            .pick(&[Action::End, Action::End, Action::OperatorEnd]);
+        self.push(end, 0, action.unwrap_or(Action::End), room, own);
         end
     }
 

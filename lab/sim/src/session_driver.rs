@@ -186,7 +186,8 @@ impl World {
                     to_node::Message::Groups(groups) => self.receive_groups(node, groups),
                     to_node::Message::Moves(moves) => self.nodes[node].log.moves = moves.moves,
                     to_node::Message::Policies(policies) => self.receive_policies(node, policies),
-                    // There are no users' keys, signed tickets, shared limits or queries here.
+                    to_node::Message::Query(query) => self.confirm(node, query),
+                    // There are no users' keys, signed tickets or shared limits here.
                     _ => {}
                 },
                 Output::StatusDue => self.report_status(node),
@@ -251,6 +252,7 @@ impl World {
 
     /// Tells an edge's publishers and viewers.
     pub(crate) fn room_changed(&mut self, node: usize, room: RoomName) {
+        self.review_users(node);
         let state = &self.nodes[node];
         let Some(received) = state
             .rooms

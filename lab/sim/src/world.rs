@@ -36,6 +36,7 @@ use crate::{
     pipe::Carried,
     queue::Queue,
     quic::Quic,
+    records::Records,
     rooms::{Logs, Residencies},
     upload::{Feedback, Upload},
 };
@@ -146,6 +147,8 @@ pub(crate) enum Event {
     DialTimeout(u32),
     /// A handshake is also tried from another port.
     OtherPort(u32),
+    /// Users, moderations and journals take their next steps.
+    Tick,
     Dial(u32),
     Wake(u32),
     Produce(u32, u64),
@@ -223,6 +226,7 @@ pub struct World {
     pub(crate) classes: Vec<PolicyClass>,
     pub(crate) residencies: Residencies,
     pub(crate) logs: Logs,
+    pub(crate) records: Records,
     /// TCP connections of other programs.
     pub(crate) uploads: Vec<Upload>,
     hash: u64,
@@ -298,6 +302,7 @@ impl World {
             classes: Vec::new(),
             residencies: Residencies::default(),
             logs: Logs::default(),
+            records: Records::default(),
             uploads: Vec::new(),
             hash: 0xcbf2_9ce4_8422_2325,
             false_downs: 0,
@@ -452,6 +457,7 @@ impl World {
             Event::FlightArrives(conn, flight) => self.flight_arrived(conn, flight),
             Event::DialTimeout(conn) => self.dial_timeout(conn),
             Event::OtherPort(conn) => self.try_other_port(conn),
+            Event::Tick => self.tick(),
             Event::Dial(link) => self.poll_dialer(link as usize),
             Event::Wake(node) => self.wake(node as usize),
             Event::Produce(stream, generation) => self.produce(stream as usize, generation),

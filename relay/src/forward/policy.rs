@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use longspan_autonomy::rooms::RoomTickets;
 use longspan_proto::{
-    ids::{NodeId, RoomName, Stream, TrackId},
+    ids::{NodeId, RoomName, TrackId},
     time::Time,
     wire::{EndReason, Message, Policy, Role, ticket::Terms},
 };

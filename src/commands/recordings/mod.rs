@@ -144,12 +144,12 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             ];
             printable::get(context, &with_query("/recordings", &query), watch, list).await
         }
-        Verb::Show { id, watch } => {
-            let (api, path) = (context.api()?, path(&id, ""));
-            let once = async || {
-                printable::show_whole(context.format, api.get(&path).await?, &["missing"], show)
-            };
-            watch.repeat(once).await
+        Verb::Show { id, watch } if watch.is_on() => {
+            printable::get(context, &path(&id, ""), watch, show).await
+        }
+        Verb::Show { id, .. } => {
+            let json = context.api()?.get(&path(&id, "")).await?;
+            printable::show_whole(context.format, json, &["missing"], show)
         }
         Verb::Link { id, audit } => {
             let json = context

@@ -43,6 +43,11 @@ pub(super) fn awaited(absences: &Absences) -> impl Iterator<Item = &String> {
 }
 
 impl End {
+    /// Whether an edge may still confirm its part of the attendance.
+    pub fn awaits_attendance(&self, edge: &str) -> bool {
+        self.unreported.get(edge) == Some(&Absence::Awaited)
+    }
+
     /// The journal has all events of an edge. `is_late`: some that belong to this class are in a later one.
     pub fn confirm(&mut self, edge: &str, is_late: bool) {
         match is_late {

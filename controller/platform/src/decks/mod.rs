@@ -56,14 +56,13 @@ impl Decks {
     pub(crate) fn new(
         cx: &Context,
         tenants: &Tenants,
-        board: &Board,
         stores: &Stores,
         recordings: &Collection<Recording>,
     ) -> Decks {
         Decks {
             cx: cx.clone(),
             tenants: tenants.clone(),
-            board: board.clone(),
+            board: stores.board.clone(),
             stores: stores.clone(),
             all: cx.leader.collection(),
             recordings: recordings.clone(),

@@ -36,7 +36,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, Page};
 use longspan_clock::unix_ms;
-use longspan_core::state::{jobs::RoomActivity, query};
+use longspan_core::state::query;
 use longspan_proto::{
     ids::{NodeId, RoomName, Tenant},
     text::hex,
@@ -120,7 +120,6 @@ impl Recordings {
         rooms: &Rooms,
         webhooks: &Webhooks,
         classes: &Classes,
-        board: &Board,
         stores: &Stores,
     ) -> Recordings {
         describe_gauge!(
@@ -139,13 +138,13 @@ impl Recordings {
         counter!("longspan_recordings_incomplete_total").increment(0);
         let all: Shelf<Recording> = cx.archive.shelf();
         Recordings {
-            decks: Decks::new(cx, tenants, board, stores, &all),
+            decks: Decks::new(cx, tenants, stores, &all),
             cx: cx.clone(),
             tenants: tenants.clone(),
             erasures: erasures.clone(),
             rooms: rooms.clone(),
             webhooks: webhooks.clone(),
-            board: board.clone(),
+            board: stores.board.clone(),
             classes: classes.clone(),
             all,
             policies: cx.leader.collection(),

@@ -76,6 +76,7 @@ impl Services {
         let is_moved = |before: &Store| place(before) != place(&store);
         let is_moving = self
             .stores
+            .buckets
             .read()
             .await?
             .get(name)

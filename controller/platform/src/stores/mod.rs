@@ -30,7 +30,7 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(6);
 #[derive(Clone)]
 pub struct Stores {
     cx: Context,
-    board: Board,
+    pub(crate) board: Board,
     pub(crate) buckets: Collection<Store>,
     pub(crate) directories: Collection<Directory>,
 }

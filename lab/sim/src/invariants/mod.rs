@@ -65,6 +65,10 @@ pub enum Invariant {
     OnePublisher,
     /// A room's placement group differs between edges only by a move.
     OneLog,
+    /// After a successful ban its user gets no frame, except at the edges that were reported as unreached.
+    Banned,
+    /// An attendance that is called complete equals what the users did.
+    Complete,
 }
 
 impl fmt::Display for Invariant {
@@ -90,6 +94,8 @@ impl fmt::Display for Invariant {
             Invariant::ClassRefused => "a class is refused",
             Invariant::OnePublisher => "one publisher",
             Invariant::OneLog => "one log",
+            Invariant::Banned => "a ban holds",
+            Invariant::Complete => "complete is true",
         };
         f.write_str(name)
     }
@@ -116,6 +122,7 @@ mod fed;
 mod generations;
 pub(crate) mod liveness;
 mod residency;
+mod truth;
 
 /// A cycle of upstreams ends once a track's path has travelled around it.
 const CYCLE_LIFETIME: Duration = Duration::from_secs(2);

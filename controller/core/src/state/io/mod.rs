@@ -100,6 +100,7 @@ pub enum Input {
 
 /// What the driver has to do.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most outputs are pushes")]
 pub enum Output {
     /// Make this call on the store and return its result as [`Input::StoreReplied`].
     Call(CallId, StoreCall),
