@@ -132,7 +132,7 @@ impl World {
         let request = outbox.queue.request(edge_ms, true);
         if outbox.queue.has_report() {
             self.log(format_args!(
-                "{} reports {request:?}",
+                "{} reports {request:?} of {room}",
                 self.layout.name(edge)
             ));
         }

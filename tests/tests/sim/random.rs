@@ -22,6 +22,8 @@ const RESIDENCY_SEEDS: u64 = 8;
 const BORDER_SEEDS: u64 = 16;
 /// The same backbone, 8 rooms whose classes come and go, three outages.
 const SCHOOL_SEEDS: u64 = 12;
+/// The same with 4 rooms of moderated classes.
+const MODERATION_SEEDS: u64 = 20;
 /// Runs to shorten a failing plan.
 const SHRINKING: usize = 60;
 
@@ -131,6 +133,14 @@ fn classes_outlast_a_bad_day_at_the_border() {
 #[test]
 fn classes_start_without_a_controller() {
     seeds(Size::School, SCHOOL_SEEDS);
+}
+
+#[test]
+fn bans_hold_and_complete_attendance_is_true() {
+    seeds(Size::Moderation, MODERATION_SEEDS);
+    let outcome = run(&Plan::draw(0, Size::Moderation)).expect("no invariant is broken");
+    let (complete, all) = outcome.classes;
+    assert!(outcome.bans > 5 && 2 * complete > all, "{outcome:?}");
 }
 
 /// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372) or

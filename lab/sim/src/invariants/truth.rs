@@ -58,7 +58,8 @@ impl World {
         }
     }
 
-    /// [`Invariant::Complete`] for a room's classes.
+    /// [`Invariant::Complete`] for a room's classes. The two sides of a border may have classes at the same time, so a visit
+    /// may be in any class that overlaps it.
     pub(crate) fn check_attendance(&self, room: &RoomName) {
         let users = || {
             self.records
@@ -70,20 +71,40 @@ impl World {
             .records
             .classes
             .iter()
-            .filter(|(key, class)| key.0 == *room && class.0.has_whole_attendance());
-        for ((_, class_ms), (end, visitors)) in classes {
-            let time = end.first_joined_ms.unwrap_or(*class_ms)..end.at_ms;
+            .filter(|(key, _)| key.0 == *room);
+        let classes = Vec::from_iter(classes.map(|((_, class_ms), (end, visitors))| {
+            (
+                end.first_joined_ms.unwrap_or(*class_ms)..end.at_ms,
+                end,
+                visitors,
+            )
+        }));
+        for (time, end, visitors) in classes.iter().filter(|it| it.1.has_whole_attendance()) {
+            // A visit that outlasts the end of its class stays in that class.
+            let is_earlier = |visit: &Visit| {
+                let has_start = |other: &Range<u64>| {
+                    (other.start..other.end + VISIT_MS).contains(&(visit.joined_ms + VISIT_MS / 2))
+                };
+                visit.joined_ms < time.start
+                    && classes.iter().any(|it| it.0 != *time && has_start(&it.0))
+            };
             for identity in BTreeSet::from_iter(users().map(|user| &user.identity)) {
                 let own = users().filter(|user| user.identity == *identity);
-                let visits = own.flat_map(|user| {
-                    user.visits
-                        .iter()
-                        .filter(|it| self.took_part(user.edge, it, end, &time))
+                let visits =
+                    own.flat_map(|user| user.visits.iter().map(|visit| (user.edge, visit)));
+                let near = time.start.saturating_sub(VISIT_MS)..time.end + VISIT_MS;
+                let visits =
+                    Vec::from_iter(visits.filter(|(_, visit)| overlap(&span(visit), &near)));
+                let due = visits.iter().filter(|(edge, visit)| {
+                    !is_earlier(visit) && self.took_part(*edge, visit, end, time)
                 });
-                let visits = Vec::from_iter(visits);
+                let due = Vec::from_iter(due.map(|(_, visit)| {
+                    visit.joined_ms.max(time.start)..span(visit).end.min(time.end)
+                }));
+                let all = Vec::from_iter(visits.iter().map(|(_, visit)| span(visit)));
                 let tolerance: u64 = visits
                     .iter()
-                    .map(|it| {
+                    .map(|(_, it)| {
                         if it.has_crashed {
                             CRASHED_VISIT_MS
                         } else {
@@ -91,18 +112,23 @@ impl World {
                         }
                     })
                     .sum();
-                let spans = Vec::from_iter(visits.iter().map(|visit| within(visit, &time)));
-                let listed = visitors
+                let listed = |visitors: &[Visitor]| {
+                    visitors
+                        .iter()
+                        .find(|it| it.0 == *identity)
+                        .map_or(0, |Visitor(.., total_ms)| *total_ms)
+                };
+                let anywhere: u64 = classes
                     .iter()
-                    .find(|Visitor(listed, ..)| listed == identity);
+                    .filter(|it| overlap(&it.0, time))
+                    .map(|it| listed(it.2))
+                    .sum();
                 holds!(
                     Invariant::Complete,
-                    listed
-                        .map_or(0, |Visitor(.., total_ms)| *total_ms)
-                        .abs_diff(covered(spans.clone()))
-                        <= tolerance + VISIT_MS,
-                    "{identity} was in {room} during {spans:?}, and its class of {time:?} at {:?} has {listed:?}",
-                    end.nodes
+                    covered(due.clone()) <= anywhere + tolerance
+                        && listed(visitors).saturating_sub(tolerance) <= covered(all.clone()),
+                    "{identity} was in {room} during {all:?}, and its class of {time:?} has {} ms; due: {due:?}",
+                    listed(visitors)
                 );
             }
         }
@@ -115,8 +141,7 @@ impl World {
             .frames
             .iter()
             .filter(|(at_ms, _)| (time.start + VISIT_MS..time.end).contains(at_ms));
-        !within(visit, time).is_empty()
-            && (has_served(edge) || frames.any(|(_, origin)| has_served(*origin)))
+        has_served(edge) || frames.any(|(_, origin)| has_served(*origin))
     }
 
     /// [`Invariant::Complete`] when all nodes have been back for long: no class waits for one.
@@ -133,8 +158,12 @@ impl World {
     }
 }
 
-fn within(visit: &Visit, time: &Range<u64>) -> Range<u64> {
-    visit.joined_ms.max(time.start)..visit.left_ms.unwrap_or(u64::MAX).min(time.end)
+fn span(visit: &Visit) -> Range<u64> {
+    visit.joined_ms..visit.left_ms.unwrap_or(u64::MAX)
+}
+
+fn overlap(a: &Range<u64>, b: &Range<u64>) -> bool {
+    a.start < b.end && b.start < a.end
 }
 
 /// The time that is in any of these spans.
