@@ -131,16 +131,21 @@ impl Edge {
                 .called
                 .difference(&self.reached)
                 .any(|it| cx.is_domestic(it));
-        let others = cx.directory.nodes.values().filter(|it| {
+        let admitting = cx.directory.nodes.values().filter(|it| {
             is_removal
                 && it.role == Role::Edge
-                && !audience.asked.contains(&it.id)
-                && (is_split || !cx.is_domestic(&it.id))
+                && it.id != cx.me
                 && (cx.directory.tenant_edges.get(&it.id))
                     .is_none_or(|it| it.tenant == state.tenant)
                 && (state.residency.is_empty() || state.residency.contains(&it.country))
         });
-        audience.out_of_contact = others.map(|it| it.id.clone()).collect();
+        // Only the relays of this country keep the action for edges that do not serve the room now.
+        for id in admitting.map(|it| it.id.clone()) {
+            match cx.is_domestic(&id) && (!is_split || audience.asked.contains(&id)) {
+                true => audience.asked.insert(id),
+                false => audience.out_of_contact.insert(id),
+            };
+        }
         audience
     }
 

@@ -91,16 +91,21 @@ impl Actions {
         }
         let checked = self.check(room, action.clone()).await?;
         let author = author(&checked)?;
-        match &action.change {
-            Some(Change::Restrict(new)) if checked.erased.contains(&new.identity) => {
-                return Err(Error::Refused("its identity has been erased since".into()));
-            }
-            Some(Change::End(_)) if checked.is_overtaken => {
-                self.rooms
-                    .end_permissions(room, checked.action.at_ms)
+        let is_end = matches!(action.change, Some(Change::End(_)));
+        if matches!(&action.change, Some(Change::Restrict(new)) if checked.erased.contains(&new.identity))
+        {
+            return Err(Error::Refused("its identity has been erased since".into()));
+        } else if is_end
+            && (checked.is_overtaken
+                || self
+                    .rooms
+                    .control(room)
                     .await?
-            }
-            _ => {}
+                    .is_some_and(|it| it.state().decided_ms >= checked.action.at_ms))
+        {
+            self.rooms
+                .end_permissions(room, checked.action.at_ms)
+                .await?;
         }
         let recorded = self.cx.change_state(|tx| {
             let recorded = tables.record(

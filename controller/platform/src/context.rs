@@ -100,6 +100,7 @@ pub(crate) struct Context {
     pub backbone: Backbone,
     pub archive: Archive,
     pub plans: Collections,
+    pub snapshots: crate::snapshots::Snapshots,
     pub secrets: Secrets,
     clock: RetentionClock,
 }
@@ -136,6 +137,7 @@ impl Context {
         Context {
             archive: archive(&leader, secrets.clone()),
             plans: Collections::new(&leader),
+            snapshots: crate::snapshots::Snapshots::new(backbone.clone()),
             clock: RetentionClock::new(&leader),
             settings,
             leader,

@@ -54,6 +54,7 @@ pub mod routing;
 mod secrets;
 mod services;
 mod shared_settings;
+pub mod snapshots;
 pub mod stores;
 pub mod stream_keys;
 pub mod telemetry;

@@ -30,6 +30,7 @@ use crate::{
     restreams::Restreams,
     rooms::Rooms,
     routing::Routing,
+    snapshots::Snapshots,
     stores::Stores,
     stream_keys::StreamKeys,
     tenant_defaults::TenantDefaults,
@@ -51,6 +52,7 @@ pub struct Services {
     pub members: Members,
     pub rooms: Rooms,
     pub routing: Routing,
+    pub snapshots: Snapshots,
     pub participants: Participants,
     pub actions: Actions,
     pub agents: Agents,
@@ -96,6 +98,7 @@ impl Services {
         );
         Services {
             routing: Routing(cx.clone()),
+            snapshots: cx.snapshots.clone(),
             participants: Participants::new(&cx, &rooms),
             actions: Actions::new(&cx, &tenants, &erasures, &rooms, &classes),
             agents: Agents::new(&cx, keys.secrets()),

@@ -107,7 +107,14 @@ pub async fn diagnose_room(
     }
     let mut missing = missing(&coverage, &records, &filter);
     let services = app.services()?;
-    let served = services.classes.nodes(&room, filter.from_ms, to_ms).await;
+    let served = services
+        .classes
+        .nodes(
+            longspan_store::archive::Query::of(None, Some(&room)),
+            filter.from_ms,
+            to_ms,
+        )
+        .await;
     // A room must be diagnosed also while the database is down.
     let mut served = served.unwrap_or_else(|why| {
         missing.push(MissingRecords {

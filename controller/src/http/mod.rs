@@ -424,9 +424,8 @@ fn api() -> (Router<App>, openapi::OpenApi) {
 pub fn router(app: App) -> Router {
     let (api, document) = api();
     let document = Arc::new(document);
-    let confirmations = snapshots::Confirmations::new(app.handle.backbone.clone());
     let api = api.route_layer(middleware::from_fn_with_state(
-        confirmations,
+        app.clone(),
         snapshots::confirm,
     ));
     api.route_layer(middleware::from_fn_with_state(

@@ -74,6 +74,7 @@ impl Rooms {
             };
             let audience = self.node.audience(room.name(), removes);
             let (_, mut unreached) = self.ask_all(audience.asked, room, &question).await;
+            unreached.retain(|it| !audience.out_of_contact.iter().any(|edge| **edge == it.edge));
             unreached.extend(audience.out_of_contact.into_iter().map(|edge| {
                 UnreachedEdge {
                     edge: edge.into(),

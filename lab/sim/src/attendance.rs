@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use longspan_core::state::{State, controls::resource::Control, query};
 use longspan_platform::{
-    classes::register::{self, Register},
+    classes::register::{self, Register, Witnesses},
     events::ending::{Outlook, next_change},
 };
 use longspan_proto::{
@@ -246,13 +246,33 @@ impl World {
                 .and_modify(|it| drop(it.journal.apply(now_ms, change)));
         }
         for register in self.registers(room) {
-            let key = (room.clone(), register.class_ms);
-            if !self.records.classes.contains_key(&key)
-                && let Some(class) = register.finish(&presence)
-            {
-                self.log(format_args!("class {key:?}: {class:?}"));
-                self.records.classes.insert(key, class);
+            let (key, state) = (
+                (room.clone(), register.class_ms),
+                self.leader_state().expect("it leads"),
+            );
+            let is_due = self.records.classes.get(&key).is_none_or(|(end, _)| {
+                register.is_amended && end.unreported.keys().any(|it| end.awaits_attendance(it))
+            });
+            let Some(ended_ms) = register
+                .end
+                .as_ref()
+                .filter(|_| is_due)
+                .map(|end| end.at_ms)
+            else {
+                continue;
+            };
+            let witnesses = Witnesses::of(state, room, now_ms.saturating_sub(ended_ms));
+            let (new, visitors) = register.finish(&witnesses).expect("it has ended");
+            if !self.records.classes.contains_key(&key) {
+                self.log(format_args!("class {key:?}: {new:?}"));
             }
+            let (end, listed) = self
+                .records
+                .classes
+                .entry(key)
+                .or_insert((new.clone(), Vec::new()));
+            end.amend(&new);
+            *listed = visitors;
         }
         if self.records.journals[room]
             .journal
@@ -273,17 +293,15 @@ impl World {
             .iter_mut()
             .filter(|(key, _)| key.0 == *room)
         {
-            let later = registers
-                .iter()
-                .skip_while(|it| it.class_ms != *class_ms)
-                .skip(1);
+            let mut later = registers.iter().skip_while(|it| it.class_ms != *class_ms);
+            if later.next().is_some_and(Register::awaits_leaves) {
+                continue;
+            }
             for edge in reported {
                 if end.awaits_attendance(edge) {
                     end.confirm(
                         edge,
-                        later
-                            .clone()
-                            .any(|it| it.has_events_before(edge, end.at_ms)),
+                        later.clone().any(|it| it.has_join_before(edge, end.at_ms)),
                     );
                 }
             }
@@ -295,6 +313,7 @@ impl World {
         for event in self.records.journals[room].journal.events_after(0) {
             register::add(&mut registers, event.clone());
         }
+        registers.retain(|it| !it.is_void());
         registers
     }
 

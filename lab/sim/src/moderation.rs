@@ -166,26 +166,12 @@ impl World {
             &self.records.requests[&number].room,
         );
         let (confirm, edges) = query::confirmation(state, room);
-        let conns = edges.iter().map(|edge| {
-            (
-                self.layout.index(edge),
-                query::conn_for_queries(state, edge),
-            )
-        });
         let mut round = self.round(CONFIRMATION_TIMEOUT);
-        for (edge, conn) in Vec::from_iter(conns) {
-            let Ok(conn) = conn else {
-                round.unreached.insert(edge);
-                continue;
-            };
-            let request = Some(control::query::Request::Confirm(confirm.clone()));
-            let query = to_node::Message::Query(Query {
-                id: number,
-                request,
-            });
-            self.send_to_node(edge, conn, ToNode::Message(query.into()));
-            round.waiting.insert(edge);
-        }
+        round.snapshot = self.records.requests[&number]
+            .banned
+            .as_ref()
+            .map(|_| query::snapshot_changes(state));
+        self.ask(&mut round, number, &edges, &confirm);
         self.records
             .requests
             .entry(number)
@@ -193,15 +179,41 @@ impl World {
         self.advance_moderation(number);
     }
 
-    /// An edge gets a controller's question.
+    fn ask(
+        &mut self,
+        round: &mut Round,
+        number: u64,
+        nodes: &[NodeId],
+        confirm: &control::Confirm,
+    ) {
+        for id in nodes {
+            let node = self.layout.index(id);
+            let Ok(conn) = query::conn_for_queries(self.leader_state().expect("it leads"), id)
+            else {
+                round.unreached.insert(node);
+                continue;
+            };
+            let request = Some(control::query::Request::Confirm(confirm.clone()));
+            let query = to_node::Message::Query(Query {
+                id: number,
+                request,
+            });
+            self.send_to_node(node, conn, ToNode::Message(query.into()));
+            round.waiting.insert(node);
+        }
+    }
+
+    /// A node gets a controller's question.
     pub(crate) fn confirm(&mut self, edge: usize, query: Query) {
-        if let Some(control::query::Request::Confirm(confirm)) = query.request {
+        if let Some(control::query::Request::Confirm(confirm)) = query.request
+            && edge >= self.layout.relays
+        {
             let room = room_name(&confirm.tenant, &confirm.room);
             self.nodes[edge].rooms.set_control(confirm);
             self.wake_hub(edge, self.now);
             self.room_changed(edge, room);
-            self.send_to_controller(edge, FromNode::Confirmed(query.id));
         }
+        self.send_to_controller(edge, FromNode::Confirmed(query.id));
     }
 
     /// The controller gets its answer.
@@ -209,6 +221,7 @@ impl World {
         let request = self.records.requests.get_mut(&number);
         if let Some((_, round)) = request.and_then(|it| it.confirmation.as_mut()) {
             round.waiting.remove(&edge);
+            round.confirmed.insert(edge);
             self.advance_moderation(number);
         }
     }
@@ -277,7 +290,16 @@ impl World {
                 !(is_enforced && self.reaches(*own, *edge))
             });
         }
-        let is_over = |round: &Round| round.waiting.is_empty() || round.deadline <= self.now;
+        if let Some((_, round)) = &mut request.confirmation
+            && let Some((state, changes)) = self.leader_state().zip(round.snapshot)
+            && let Some((_, relays)) = query::snapshot_holders(state, changes)
+        {
+            round.snapshot = None;
+            self.ask(round, number, &relays, &control::Confirm::default());
+        }
+        let is_over = |round: &Round| {
+            (round.waiting.is_empty() && round.snapshot.is_none()) || round.deadline <= self.now
+        };
         let confirmed = request.confirmation.take_if(|(_, round)| is_over(round));
         let surveyed = request
             .survey
@@ -291,13 +313,25 @@ impl World {
         );
         self.records.requests.insert(number, request);
         if let Some((_, round)) = confirmed.filter(|(c, _)| self.leading() == Some(*c)) {
-            let away = self
-                .leader_state()
-                .filter(|_| is_ban)
-                .map(|state| query::edges_out_of_contact(state, &room));
-            let away = away.iter().flatten().map(|edge| self.layout.index(edge));
-            let unreached =
-                BTreeSet::from_iter(round.waiting.into_iter().chain(round.unreached).chain(away));
+            let relays = Vec::from_iter(
+                round
+                    .confirmed
+                    .iter()
+                    .map(|it| self.layout.name(*it).clone()),
+            );
+            let doubts = query::edges_in_doubt(
+                self.leader_state().expect("it leads"),
+                &room,
+                is_ban.then_some(&relays),
+            );
+            let silent = round
+                .waiting
+                .into_iter()
+                .chain(round.unreached)
+                .filter(|it| *it >= self.layout.relays);
+            let unreached = BTreeSet::from_iter(
+                silent.chain(doubts.iter().map(|(edge, _)| self.layout.index(edge))),
+            );
             match edge {
                 Some(edge) => self.answer_actions(edge, number, Some(unreached)),
                 None => self.answer_request(number, unreached),
@@ -334,6 +368,8 @@ impl World {
             waiting: BTreeSet::new(),
             unreached: BTreeSet::new(),
             deadline: self.now + timeout,
+            snapshot: None,
+            confirmed: BTreeSet::new(),
         }
     }
 }

@@ -84,6 +84,9 @@ pub(crate) struct Round {
     pub waiting: BTreeSet<usize>,
     pub unreached: BTreeSet<usize>,
     pub deadline: Time,
+    /// Relays are asked as soon as they were sent so many changes of their snapshots.
+    pub snapshot: Option<u64>,
+    pub confirmed: BTreeSet<usize>,
 }
 
 #[derive(Debug)]

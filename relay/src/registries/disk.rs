@@ -211,6 +211,16 @@ mod tests {
     }
 
     #[test]
+    fn numbered_files_of_actions_open() {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/registries/fixture-additions");
+        let actions = Disk::open(Some(dir), 0).1.actions;
+        assert_eq!(
+            Vec::from_iter(actions.iter().map(|it| &it.id)),
+            ["a", "b", "c"]
+        );
+    }
+
+    #[test]
     fn the_age_survives_a_restart_and_a_clock_that_is_set_back() {
         let dir = tempfile::tempdir().unwrap();
         let open = |unix_ms| Disk::open(Some(dir.path().into()), unix_ms);

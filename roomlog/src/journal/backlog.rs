@@ -148,6 +148,8 @@ impl Journal {
             true => self.late_visits(&events),
             false => BTreeMap::new(),
         };
+        let ends = events.iter().filter(|_| rules.shares_ends);
+        let ends = BTreeSet::from_iter(ends.map(|(_, event)| event.ended_ms));
         for (position, (id, mut event)) in events.into_iter().enumerate() {
             if subject(&event) == Subject::default() {
                 // An edge that had nobody left was only silent. It may still repeat its last report.
@@ -160,6 +162,8 @@ impl Journal {
             // An edge that was lost later still has its participants here.
             let is_empty = || self.sessions.values().all(|session| session.present == 0);
             if !event.ends && self.started_ms > 0 && is_empty() {
+                let known = ends.range(..=event.at_ms).next_back();
+                event.ended_ms = event.ended_ms.max(known.copied().unwrap_or(0));
                 self.end_before(now_ms, &mut event, rules);
             }
             if let Some(visit) = late_visits.get(&position) {

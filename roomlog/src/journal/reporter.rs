@@ -13,7 +13,7 @@ use longspan_proto::{
 use prost::Message;
 
 use super::{
-    EDGE_TIMEOUT, Subject,
+    Subject,
     erasure::{erase_visits, is_erased},
     session_id, subject,
 };
@@ -22,6 +22,9 @@ use crate::Refusal;
 /// Events that wait for the leader. Beyond this only who is present is kept: twice the members that an edge admits.
 // limit: events at an edge that reaches no relay | room | Only who is present is kept
 const MAX_QUEUED: usize = 100_000;
+
+/// An edge that reaches its journal gets an answer within this time, in ms.
+const HEARD_MS: u64 = 3_000;
 
 /// The events that an edge still has to report of one room.
 #[derive(Debug)]
@@ -64,8 +67,7 @@ impl Reporter {
             held: report.first.saturating_sub(1),
             queue: report.events.into(),
             closed_ms: report.closed_ms.max(1),
-            was_heard: report.closed_ms.saturating_sub(stored.answered_ms)
-                < EDGE_TIMEOUT.as_millis() as u64,
+            was_heard: report.closed_ms.saturating_sub(stored.answered_ms) < HEARD_MS,
             ..Reporter::new(edge, session_id(&report.session))
         };
         for event in stored.present {

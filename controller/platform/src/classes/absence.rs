@@ -56,6 +56,12 @@ impl End {
         };
     }
 
+    /// Takes the figures of an attendance that has got late visits.
+    pub fn amend(&mut self, new: &End) {
+        (self.participants, self.participant_ms, self.lists) =
+            (new.participants, new.participant_ms, new.lists);
+    }
+
     /// Adds the usage that was still missing. `answers`: the nodes that were read, and whether each has all its rows.
     pub(super) fn add_usage(
         &mut self,

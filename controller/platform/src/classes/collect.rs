@@ -14,8 +14,8 @@ use tokio::time::sleep;
 
 use super::{
     Classes,
-    class::{Attendance, Class, End, Visitor, class_id},
-    register::{self, Register},
+    class::{Attendance, Class, End, class_id},
+    register::{self, Register, Witnesses},
 };
 use crate::{Error, events::RoomLogs, metering::split_within};
 
@@ -77,7 +77,17 @@ impl Classes {
         after: u64,
     ) -> Result<(Vec<Register>, u64), Error> {
         let pending = self.erasures.pending(room)?;
-        let (mut found, last_seq) = registers(logs, group, room, after).await?;
+        // The event before them may end a class to which some of their visits belong.
+        let (mut found, mut last_seq) =
+            registers(logs, group, room, after.saturating_sub(1)).await?;
+        if let [first, later @ ..] = &found[..]
+            && let Some(end) = first.end.as_ref().filter(|_| !first.is_complete)
+            && later.iter().any(|it| it.begins_before(end.at_ms))
+        {
+            (found, last_seq) = registers(logs, group, room, 0).await?;
+        }
+        found.retain(|it| it.last_seq > after && !it.is_void());
+        let last_seq = last_seq.max(after);
         for scope in pending {
             let is_covered = |register: &Register| register.class_ms < scope.before_ms;
             match &scope.identity {
@@ -89,12 +99,8 @@ impl Classes {
         Ok((found, last_seq))
     }
 
-    /// The attendance of a class whose events the journal still has.
-    pub(super) async fn journal_attendance(
-        &self,
-        logs: &RoomLogs,
-        class: &Class,
-    ) -> Result<Vec<Visitor>, Error> {
+    /// The register of a class whose events the journal still has.
+    pub(super) async fn register(&self, logs: &RoomLogs, class: &Class) -> Result<Register, Error> {
         let room = &class.name();
         let gone = || {
             Error::Refused(format!(
@@ -118,7 +124,7 @@ impl Classes {
                 if !own.is_complete {
                     own.complete(logs.attendees(room).await?);
                 }
-                return Ok(own.visitors(unix_ms()));
+                return Ok(own);
             }
         }
         Err(gone())
@@ -144,7 +150,7 @@ impl Classes {
         // A leader of an earlier release has passed the start.
         if found
             .first()
-            .is_some_and(|first| !first.is_complete && first.first_seq == after + 1)
+            .is_some_and(|first| !first.is_complete && first.first_seq <= after + 1)
         {
             (found, last_seq) = self.registers(logs, group, room, 0).await?;
         }
@@ -167,7 +173,7 @@ impl Classes {
                 is_confined: is_confined || known.is_some_and(|class| class.is_confined),
                 end: None,
             };
-            self.store(class, register).await?;
+            self.store(logs, class, register).await?;
         }
         Ok(last_seq)
     }
@@ -189,11 +195,38 @@ impl Classes {
         }))
     }
 
-    /// The class is committed with the last of its attendance.
-    async fn store(&self, mut class: Class, register: Register) -> Result<(), Error> {
+    /// What is known of the edges of a class that has ended at this time.
+    pub(super) async fn witnesses(&self, class: &Class, ended_ms: u64) -> Result<Witnesses, Error> {
+        let (room, age_ms) = (class.name(), unix_ms().saturating_sub(ended_ms));
+        let known = move |state: &State| Witnesses::of(state, &room, age_ms);
+        self.cx.backbone.inspect(known).await
+    }
+
+    /// The class is committed with the last of its attendance. If it has an end already, only late visits change it.
+    pub(super) async fn store(
+        &self,
+        logs: &RoomLogs,
+        mut class: Class,
+        register: Register,
+    ) -> Result<(), Error> {
         let (id, mut lists) = (class_id(&class.name(), class.started_ms), Vec::new());
-        let presence = self.cx.backbone.inspect(query::presence).await?;
-        if let Some((mut end, visitors)) = register.finish(&presence) {
+        let (ended_ms, is_amended) = (
+            register.end.as_ref().map_or(0, |end| end.at_ms),
+            register.is_amended,
+        );
+        let (witnesses, is_new) = (self.witnesses(&class, ended_ms).await?, class.end.is_none());
+        if let Some((mut end, visitors)) = register.finish(&witnesses) {
+            if is_new {
+                let (confirmed, own) = self
+                    .ask_edges(logs, &class, &end, &witnesses.presence)
+                    .await?;
+                // Late visits may have come meanwhile, which a later round stores.
+                if own.is_none() {
+                    confirmed
+                        .iter()
+                        .for_each(|(edge, is_late)| end.confirm(edge, *is_late));
+                }
+            }
             let stored = visitors.into_iter().filter(|_| !class.is_confined);
             for (number, list) in split_within(stored, LIST_BYTES).into_iter().enumerate() {
                 let list = Attendance {
@@ -221,11 +254,17 @@ impl Classes {
         let stored = self.cx.change(|tx| {
             // One that was taken for lost is corrected.
             let before = self.all.get(tx, &id)?.and_then(|before| before.end);
-            if before.is_none_or(|end| end.reason == LOST) {
-                save(tx, last)?;
-                self.all.save(tx, &id, &class)?;
+            let mut class = class.clone();
+            match (before.filter(|end| end.reason != LOST), &mut class.end) {
+                (None, _) => {}
+                (Some(mut before), Some(new)) if is_amended && !before.is_settled => {
+                    before.amend(new);
+                    *new = before;
+                }
+                _ => return Ok(()),
             }
-            Ok(())
+            save(tx, last)?;
+            Ok(self.all.save(tx, &id, &class)?)
         });
         stored.await
     }

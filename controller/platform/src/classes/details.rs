@@ -1,6 +1,7 @@
 //! What one class leads to.
 
 use longspan_api as api;
+use longspan_clock::unix_ms;
 use longspan_proto::ids::Tenant;
 use longspan_store::archive::Query;
 
@@ -44,17 +45,25 @@ impl Services {
         tenant: Option<&Tenant>,
     ) -> Result<api::Attendance, Error> {
         let class = self.classes.find(id, tenant).await?;
-        let visitors = match &class.end {
-            Some(end) if !class.is_confined => {
-                self.classes.stored_attendance(&class, end.lists).await?
+        let (visitors, missing) = match &class.end {
+            Some(end) if !class.is_confined => (
+                self.classes.stored_attendance(&class, end.lists).await?,
+                end.unreported.clone(),
+            ),
+            end => {
+                let (register, now_ms) =
+                    (self.classes.register(&self.logs, &class).await?, unix_ms());
+                let missing = match end {
+                    Some(end) => end.unreported.clone(),
+                    None => register.absent(&self.classes.witnesses(&class, now_ms).await?),
+                };
+                (register.visitors(now_ms), missing)
             }
-            _ => self.classes.journal_attendance(&self.logs, &class).await?,
         };
         let participants = visitors.into_iter().map(Visitor::view).collect();
-        let missing = class.end.as_ref().map(|end| absence::view(&end.unreported));
         Ok(api::Attendance {
             participants,
-            missing: missing.unwrap_or_default(),
+            missing: absence::view(&missing),
         })
     }
 }

@@ -96,23 +96,30 @@ impl Classes {
         Ok(api::Classes { classes, next })
     }
 
-    /// The nodes that have served a room's finished classes of this time.
+    /// The nodes that have served the finished classes of this time, in a tenant or a room.
     pub async fn nodes(
         &self,
-        room: &longspan_proto::ids::RoomName,
+        scope: Query,
         from_ms: u64,
         to_ms: u64,
     ) -> Result<BTreeSet<String>, Error> {
-        /// More than a room has in the time for which nodes keep their telemetry.
-        const CLASSES: usize = 1_000;
-        let during = Query {
-            from_ms: Some(from_ms),
-            to_ms: Some(to_ms),
-            ..Query::of(None, Some(room))
+        /// The classes that are read at once.
+        const PAGE: usize = 1_000;
+        let (from_ms, to_ms, mut nodes) = (Some(from_ms), Some(to_ms), BTreeSet::new());
+        let mut during = Query {
+            from_ms,
+            to_ms,
+            ..scope
         };
-        let found = self.all.list(during, CLASSES, |_| true).await?;
-        let ends = found.iter().filter_map(|(_, class)| class.end.as_ref());
-        Ok(ends.flat_map(|end| &end.nodes).cloned().collect())
+        loop {
+            let found = self.all.list(during.clone(), PAGE, |_| true).await?;
+            let ends = found.iter().filter_map(|(_, class)| class.end.as_ref());
+            nodes.extend(ends.flat_map(|end| &end.nodes).cloned());
+            let Some((last, _)) = found.get(PAGE - 1) else {
+                return Ok(nodes);
+            };
+            during = during.below(Some(last));
+        }
     }
 
     /// Calls `visit` with each identity in the stored attendance of a scope.

@@ -2,9 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longspan_proto::control::{Attendee, RoomEvent};
+use longspan_core::state::{State, query};
+use longspan_proto::{
+    control::{Attendee, RoomEvent},
+    ids::{NodeId, RoomName},
+    version::CURRENT,
+};
 
-use super::class::{Absence, End, Visitor};
+use super::class::{Absence, Absences, End, Visitor};
 
 /// What a journal has in place of an erased identity.
 const ERASED: &str = "(erased)";
@@ -23,11 +28,15 @@ pub struct Register {
     pub is_complete: bool,
     /// The event that ends it.
     pub end: Option<RoomEvent>,
-    /// The edges in its events, each with the time of its earliest one.
+    /// It has got visits that were reported after its end.
+    pub is_amended: bool,
+    /// Some visits among its events belong to an earlier class.
+    has_lent: bool,
+    /// The edges in its events, each with the time of its earliest join.
     edges: BTreeMap<String, u64>,
     /// Those that fell silent while they had participants or streams.
     lost: BTreeSet<String>,
-    last_seq: u64,
+    pub(super) last_seq: u64,
     erased: Vec<String>,
     /// Each with the time of its join, while it is present.
     visitors: BTreeMap<String, (Visitor, Option<u64>)>,
@@ -48,13 +57,19 @@ pub fn add(registers: &mut Vec<Register>, event: RoomEvent) {
             ..Register::default()
         });
     }
-    let Some(register) = registers.last_mut() else {
+    let Some((register, earlier)) = registers.split_last_mut() else {
         return;
     };
     register.is_complete &= std::mem::replace(&mut register.last_seq, event.seq) + 1 == event.seq;
+    if let Some(own) = earlier.iter_mut().rfind(|it| it.takes_late(&event)) {
+        (own.is_amended, register.has_lent) = (true, true);
+        return own.visit(event);
+    }
     if !event.edge.is_empty() {
         let first_ms = register.edges.entry(event.edge.clone()).or_insert(u64::MAX);
-        *first_ms = event.at_ms.min(*first_ms);
+        if event.stream.is_empty() && !event.ends {
+            *first_ms = event.at_ms.min(*first_ms);
+        }
         if event.reason == "edge_lost" {
             register.lost.insert(event.edge.clone());
         }
@@ -66,7 +81,84 @@ pub fn add(registers: &mut Vec<Register>, event: RoomEvent) {
     }
 }
 
+/// What the leader knows of the edges of a class that has ended.
+#[derive(Debug)]
+pub struct Witnesses {
+    /// As [`query::presence`] has it.
+    pub presence: BTreeMap<String, bool>,
+    /// Those that may have served it, beside those in its events.
+    others: Vec<NodeId>,
+    exited: Vec<NodeId>,
+    /// Edges of release 0.9.0 cannot confirm, so one that is in contact is not asked.
+    asks_all: bool,
+}
+
+impl Witnesses {
+    /// As of now, for a class that has ended this long ago.
+    pub fn of(state: &State, room: &RoomName, age_ms: u64) -> Witnesses {
+        Witnesses {
+            presence: query::presence(state),
+            others: query::witnesses(state, room, age_ms > 2 * LATE_MS),
+            exited: query::exited_edges(state),
+            asks_all: query::backbone_version(state) >= CURRENT,
+        }
+    }
+
+    /// An edge that was not lost, and has exited or is no node any more, has left in order.
+    fn is_absent(&self, edge: &str) -> bool {
+        self.presence.get(edge) == Some(&false) && self.exited.iter().all(|it| **it != *edge)
+    }
+
+    fn has_to_confirm(&self, edge: &str) -> bool {
+        self.is_absent(edge) || (self.asks_all && self.presence.get(edge) == Some(&true))
+    }
+}
+
 impl Register {
+    /// Whether an event after its end is of a visit that began during it, at an edge that it waits for. A class that has ended
+    /// by itself takes none, because those users may still be present.
+    fn takes_late(&self, event: &RoomEvent) -> bool {
+        let Some(end) = self.end.as_ref().filter(|end| end.reason == "ended") else {
+            return false;
+        };
+        let is_visit = event.stream.is_empty() && !["", ERASED].contains(&event.identity.as_str());
+        self.is_complete
+            && is_visit
+            && match event.ends {
+                false => {
+                    self.lost.contains(&event.edge)
+                        && (self.class_ms..end.at_ms).contains(&event.at_ms)
+                }
+                true => self
+                    .visitors
+                    .get(&event.identity)
+                    .is_some_and(|it| it.1.is_some()),
+            }
+    }
+
+    /// Whether it consists only of the late visits of an earlier class, and so is no class.
+    pub fn is_void(&self) -> bool {
+        self.has_lent && self.visitors.is_empty()
+    }
+
+    /// Whether it has a late visit that has not ended.
+    pub fn awaits_leaves(&self) -> bool {
+        self.is_amended && self.visitors.values().any(|it| it.1.is_some())
+    }
+
+    /// The edges in its events that are out of contact.
+    pub(super) fn absent(&self, witnesses: &Witnesses) -> Absences {
+        let absent = self.edges.keys().filter(|edge| witnesses.is_absent(edge));
+        absent
+            .map(|edge| (edge.clone(), Absence::Awaited))
+            .collect()
+    }
+
+    /// Whether it has a join from before this time.
+    pub(super) fn begins_before(&self, at_ms: u64) -> bool {
+        self.edges.values().any(|first_ms| *first_ms < at_ms)
+    }
+
     fn visit(&mut self, event: RoomEvent) {
         let (at_ms, identity) = (event.at_ms, event.identity);
         let new = || {
@@ -141,21 +233,21 @@ impl Register {
         }
     }
 
-    /// The end of its class and the attendance, once it has ended. `presence`: as [`presence`](longspan_core::state::query::presence) has it.
-    pub fn finish(mut self, presence: &BTreeMap<String, bool>) -> Option<(End, Vec<Visitor>)> {
+    /// The end of its class and the attendance, once it has ended. Its edges have yet to [confirm](End::confirm) that.
+    pub fn finish(mut self, witnesses: &Witnesses) -> Option<(End, Vec<Visitor>)> {
         let (event, class_ms) = (self.end.take()?, self.class_ms);
-        // An edge that is neither lost nor a node any more has left in order.
-        let is_missing =
-            |edge: &&String| self.lost.contains(*edge) || presence.get(*edge) == Some(&false);
-        let missing = self.edges.keys().filter(is_missing);
+        let all = self
+            .edges
+            .keys()
+            .cloned()
+            .chain(witnesses.others.iter().map(NodeId::to_string));
+        let missing = all.filter(|edge| self.lost.contains(edge) || witnesses.has_to_confirm(edge));
         let mut end = End {
             at_ms: event.at_ms.max(class_ms),
             reason: event.reason,
             is_complete: self.is_complete,
             nodes: self.edges.keys().cloned().collect(),
-            unreported: missing
-                .map(|edge| (edge.clone(), Absence::Awaited))
-                .collect(),
+            unreported: missing.map(|edge| (edge, Absence::Awaited)).collect(),
             ..End::default()
         };
         let visitors = self.visitors(end.at_ms);
@@ -166,8 +258,8 @@ impl Register {
         Some((end, visitors))
     }
 
-    /// Whether it has an edge's events from before this time.
-    pub fn has_events_before(&self, edge: &str, at_ms: u64) -> bool {
+    /// Whether it has a join at an edge from before this time.
+    pub fn has_join_before(&self, edge: &str, at_ms: u64) -> bool {
         self.edges
             .get(edge)
             .is_some_and(|first_ms| *first_ms < at_ms)
@@ -245,6 +337,41 @@ mod tests {
             });
         }
         assert_eq!(first.visitors(60)[0], visitor("ann", 2, 30, 3, 19));
+    }
+
+    #[test]
+    fn a_late_visit_at_a_lost_edge_completes_its_class_and_makes_no_other() {
+        let mut registers = Vec::new();
+        let events = [
+            (10, "", "", 10),
+            (10, "ann", "", 10),
+            (10, "ann", "edge_lost", 15),
+            (10, "", "ended", 30),
+            (15, "", "", 15),
+            (15, "ann", "", 15),
+            (15, "ann", "left", 32),
+            (15, "", "ended", 32),
+        ];
+        for (seq, (class_ms, identity, reason, at_ms)) in (1..).zip(events) {
+            let edge = if identity.is_empty() { "" } else { "a" }.into();
+            let (identity, ends, reason) = (identity.into(), !reason.is_empty(), reason.into());
+            add(
+                &mut registers,
+                RoomEvent {
+                    seq,
+                    class_ms,
+                    identity,
+                    ends,
+                    reason,
+                    at_ms,
+                    edge,
+                    ..RoomEvent::default()
+                },
+            );
+        }
+        let [first, second] = registers.try_into().unwrap();
+        assert!(first.is_amended && !first.awaits_leaves() && second.is_void());
+        assert_eq!(first.visitors(30), [visitor("ann", 10, 32, 2, 22)]);
     }
 
     #[test]

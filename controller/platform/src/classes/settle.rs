@@ -13,6 +13,7 @@ use super::{
     Classes,
     absence::{Presence, awaited},
     class::{Class, End},
+    register::Register,
 };
 use crate::{Error, events::RoomLogs};
 
@@ -37,10 +38,8 @@ impl Classes {
         let (mut new, mut repeated, now_ms) = (Vec::new(), Vec::new(), unix_ms());
         for class in self.live().await? {
             let Some(end) = &class.end else { continue };
-            for edge in awaited(&end.unreported).filter(is_back) {
-                if let Err(why) = self.confirm(logs, &class, end, edge).await {
-                    tracing::debug!(%why, edge, "cannot confirm a class's attendance");
-                }
+            if let Err(why) = self.confirm(logs, &class, end, &presence).await {
+                tracing::debug!(%why, "cannot confirm a class's attendance");
             }
             if end.usage.is_none() && now_ms.abs_diff(end.at_ms) >= WRITTEN_MS {
                 new.push(class);
@@ -56,36 +55,76 @@ impl Classes {
             .await
     }
 
-    /// Stops waiting for an edge's part of the attendance, once the journal has numbered all its events.
+    /// Stops waiting for the edges that are back, once their late visits are stored.
     async fn confirm(
         &self,
         logs: &RoomLogs,
         class: &Class,
         end: &End,
-        edge: &str,
+        presence: &Presence,
     ) -> Result<(), Error> {
+        let (confirmed, amended) = self.ask_edges(logs, class, end, presence).await?;
+        if confirmed.is_empty() {
+            return Ok(());
+        } else if let Some(register) = amended {
+            self.store(logs, class.clone(), register).await?;
+        }
+        let confirm = |_, end: &mut End| {
+            confirmed
+                .iter()
+                .for_each(|(edge, is_late)| end.confirm(edge, *is_late))
+        };
+        self.update(&[class.id()], confirm).await
+    }
+
+    /// The awaited edges whose events the journal has all numbered, each with whether a later class has got some that are of
+    /// this one. Also the class's register, if it has got late visits.
+    pub(super) async fn ask_edges(
+        &self,
+        logs: &RoomLogs,
+        class: &Class,
+        end: &End,
+        presence: &Presence,
+    ) -> Result<(Vec<(String, bool)>, Option<Register>), Error> {
         let room = &class.name();
         let request = Request::Reported(ReportedQuery {
             tenant: room.tenant.to_string(),
             room: room.room.to_string(),
         });
-        let asked = Vec::from_iter(edge.parse().ok().map(|edge| (edge, request)));
-        if self.cx.backbone.query_edges(asked).await.0.is_empty() {
-            return Ok(());
+        let back = awaited(&end.unreported).filter(|edge| presence.get(*edge) == Some(&true));
+        let asked =
+            Vec::from_iter(back.filter_map(|edge| Some((edge.parse().ok()?, request.clone()))));
+        let (replies, _) = self.cx.backbone.query_edges(asked).await;
+        if replies.is_empty() {
+            return Ok(Default::default());
         }
-        let mut is_late = false;
+        let mut found = Vec::new();
         for (group, reply) in logs.journals(room, JournalPage::default()).await? {
             let status = reply.journal.and_then(|journal| journal.status);
             if status.is_some_and(|status| status.backlog.is_some()) {
-                return Ok(());
+                return Ok(Default::default());
             }
-            let (found, _) = self.registers(logs, group, room, class.first_seq).await?;
-            is_late |= found.iter().any(|later| {
-                later.class_ms != class.started_ms && later.has_events_before(edge, end.at_ms)
-            });
+            found.extend(
+                self.registers(logs, group, room, class.first_seq - 1)
+                    .await?
+                    .0,
+            );
         }
-        self.update(&[class.id()], |_, end| end.confirm(edge, is_late))
-            .await
+        let own = found
+            .extract_if(.., |it| it.class_ms == class.started_ms)
+            .next();
+        if own.as_ref().is_some_and(Register::awaits_leaves) {
+            return Ok(Default::default());
+        }
+        let is_late = |edge: &str| {
+            found
+                .iter()
+                .any(|later| later.has_join_before(edge, end.at_ms))
+        };
+        let confirmed = replies
+            .iter()
+            .map(|(edge, _)| (edge.to_string(), is_late(edge)));
+        Ok((confirmed.collect(), own.filter(|it| it.is_amended)))
     }
 
     /// Stores what follows from removed nodes and from the time.

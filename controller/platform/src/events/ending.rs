@@ -1,8 +1,9 @@
 //! When a class ends, and when the events that wait in a journal are merged (docs/decisions/events.md). Pure. Times are ms.
 
 use longspan_core::state::{State, controls::resource::Control, key::GroupId, query};
-use longspan_proto::control::{
-    BacklogMerge, BacklogStatus, JournalStatus, RoomEnd, journal_change::Change,
+use longspan_proto::{
+    control::{BacklogMerge, BacklogStatus, JournalStatus, RoomEnd, journal_change::Change},
+    version::CURRENT,
 };
 
 /// A room that opened by itself ends when it has been empty for this long, in ms.
@@ -21,6 +22,8 @@ const MAX_WAIT_MS: u64 = 300_000;
 pub struct Outlook {
     is_just_back: bool,
     is_any_edge_away: bool,
+    /// The members of a group must all apply a merge in the same way.
+    is_upgraded: bool,
 }
 
 impl Outlook {
@@ -29,6 +32,7 @@ impl Outlook {
         Outlook {
             is_just_back: query::is_just_back(state, group),
             is_any_edge_away: query::is_any_edge_away(state),
+            is_upgraded: query::backbone_version(state) >= CURRENT,
         }
     }
 }
@@ -81,6 +85,7 @@ fn merge(
         last_late_ms: backlog.last_late_ms,
         // Stored log entries without it are applied without their late visits.
         adds_late_visits: true,
+        shares_ends: outlook.is_upgraded,
         ..BacklogMerge::default()
     };
     Some(match is_live && has_unseen_users {
@@ -105,18 +110,26 @@ fn merge(
     })
 }
 
+/// When somebody has ended the journal's class. An end that was overtaken counts unless the class has continued.
+fn ended_ms(status: &JournalStatus, control: &Control) -> Option<u64> {
+    let overtaken_ms = control
+        .overtaken_ms
+        .filter(|ms| status.changed_ms < ms + EMPTY_MS);
+    let ends = [Some(control.ended_ms), overtaken_ms];
+    ends.into_iter()
+        .flatten()
+        .find(|ms| *ms > status.started_ms)
+}
+
 /// When a class that ends now would have ended with a controller; 0: about now.
 fn overdue_end(status: &JournalStatus, control: &Control, now_ms: u64) -> u64 {
-    let was_ended = control.ended_ms > status.started_ms;
+    let ended_ms = ended_ms(status, control);
+    let was_ended = ended_ms.is_some();
     let limit_ms = match control.is_created() || (was_ended && control.created_ms > 0) {
         true => control.end_when_empty_ms.unwrap_or(CREATED_EMPTY_MS),
         false => EMPTY_MS,
     };
-    let end_ms = (status.changed_ms + limit_ms).min(if was_ended {
-        control.ended_ms
-    } else {
-        u64::MAX
-    });
+    let end_ms = (status.changed_ms + limit_ms).min(ended_ms.unwrap_or(u64::MAX));
     if end_ms + OVERDUE_MS < now_ms {
         end_ms
     } else {
@@ -143,7 +156,7 @@ pub(super) fn end_reason(
     if status.started_ms == 0 || !status.is_empty {
         return None;
     }
-    if control.ended_ms > status.started_ms {
+    if ended_ms(status, control).is_some() {
         return Some("ended");
     }
     let limit = match control.is_created() {
@@ -156,7 +169,7 @@ pub(super) fn end_reason(
 /// The permissions that were set up to this time end with the class. Later ones were set for the next class.
 pub(super) fn permissions_end(status: &JournalStatus, control: &Control) -> u64 {
     // `room end` has ended them itself, and a visit before the start time is not the class that they were set for.
-    match control.ended_ms > status.started_ms || control.is_before_start(status.changed_ms) {
+    match ended_ms(status, control).is_some() || control.is_before_start(status.changed_ms) {
         true => 0,
         false => status.changed_ms + EMPTY_MS,
     }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use longspan_api::{IncompleteNode, UsageGrouping, UsageReport, UsageRow};
 use longspan_proto::ids::Tenant;
+use longspan_store::archive::Query;
 use longspan_telemetry::{Filter, INTERVAL, Kind, usage};
 use tokio::sync::Semaphore;
 
@@ -112,6 +113,19 @@ impl Metering {
                 });
         let coverage = gathered.await?;
         let oldest_ms = coverage.iter().filter_map(|it| it.oldest_ms).min();
+        let from_ms = oldest_ms.unwrap_or(0).clamp(period.start, period.end);
+        let classes = &self.recordings.classes;
+        for node in classes
+            .nodes(Query::of(tenant, None), from_ms, period.end)
+            .await?
+        {
+            if coverage.iter().all(|it| *it.node.id != *node) {
+                incomplete.insert(
+                    node,
+                    "it has served classes, and is down or was removed".into(),
+                );
+            }
+        }
         for it in coverage {
             let is_losing = it.losing_since_ms.is_some_and(|since| since < period.end);
             let reason = it.error.or((is_losing || it.damaged > 0).then(lost));
@@ -146,7 +160,7 @@ impl Metering {
         let incomplete = incomplete.into_iter();
         let incomplete = incomplete.map(|(node, reason)| IncompleteNode { node, reason });
         Ok(UsageReport {
-            from_ms: oldest_ms.unwrap_or(0).clamp(period.start, period.end),
+            from_ms,
             to_ms: period.end,
             by: UsageGrouping::Room,
             rows: rows.collect(),

@@ -85,7 +85,7 @@ pub struct Recordings {
     erasures: Erasures,
     rooms: Rooms,
     webhooks: Webhooks,
-    classes: Classes,
+    pub(crate) classes: Classes,
     board: Board,
     pub(crate) all: Shelf<Recording>,
     policies: Collection<Policy>,

@@ -5,6 +5,7 @@ mod trail;
 use longspan_api::{DataKind, ResidencyAudit};
 use longspan_core::state::query;
 use longspan_proto::ids::RoomName;
+use longspan_store::archive::Query;
 use longspan_telemetry::{Filter, Kind};
 
 use self::trail::{Span, Trail};
@@ -42,7 +43,11 @@ pub async fn audit(
         })
         .await?;
     add_stored(services, room, window, &mut trail).await?;
-    for node in services.classes.nodes(room, window.from_ms, now_ms).await? {
+    for node in services
+        .classes
+        .nodes(Query::of(None, Some(room)), window.from_ms, now_ms)
+        .await?
+    {
         trail.add_node(&node);
     }
     // Each node has one of these for every interval, so they are read only from the room's first data on.

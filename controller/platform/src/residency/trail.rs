@@ -45,6 +45,8 @@ pub struct Trail {
 /// What a node's own records say about it.
 #[derive(Default)]
 struct History {
+    /// A class of the room lists it.
+    has_served: bool,
     /// Those that it was configured with.
     countries: BTreeSet<String>,
     /// From its first record to its last.
@@ -157,7 +159,7 @@ impl Trail {
 
     /// Adds a node that has served the room, so that its records count as missing if they cannot be read.
     pub fn add_node(&mut self, node: &str) {
-        self.history(node);
+        self.history(node).has_served = true;
     }
 
     fn history(&mut self, node: &str) -> &mut History {
@@ -192,9 +194,14 @@ impl Trail {
                 history.countries.insert(coverage.node.country.clone());
             }
         }
-        for history in self.nodes.values_mut().filter(|it| it.countries.is_empty()) {
-            history.countries.insert(String::new());
-            history.add_gap(window.from_ms, window.to_ms, GONE);
+        for (name, history) in &mut self.nodes {
+            let is_removed = history.has_served && known.iter().all(|it| *it.node.id != **name);
+            if is_removed || history.countries.is_empty() {
+                history.add_gap(window.from_ms, window.to_ms, GONE);
+            }
+            if history.countries.is_empty() {
+                history.countries.insert(String::new());
+            }
         }
         let edges = known.iter().filter(|it| it.node.role == Role::Edge);
         let places = self.places(

@@ -84,21 +84,22 @@ impl Rooms {
         room: &RoomName,
         action: &RoomAction,
     ) -> Result<Applied, Error> {
-        let mut applied = self.confirm(room).await?;
-        if matches!(&action.change, Some(Change::Restrict(new)) if new.removed_ms > 0) {
-            let name = room.clone();
-            let away = self
-                .cx
-                .backbone
-                .inspect(move |state| query::edges_out_of_contact(state, &name));
-            for edge in away.await? {
-                if applied.unreached.iter().all(|it| it.edge != *edge) {
-                    let reason = "it is out of contact, and may admit users meanwhile".to_owned();
-                    applied.unreached.push(UnreachedEdge {
-                        edge: edge.into(),
-                        reason,
-                    });
-                }
+        let is_removal =
+            matches!(&action.change, Some(Change::Restrict(new)) if new.removed_ms > 0);
+        let relays = async {
+            match is_removal {
+                true => self.cx.snapshots.confirm().await.map(Some),
+                false => Ok(None),
+            }
+        };
+        let (mut applied, relays) = tokio::try_join!(self.confirm(room), relays)?;
+        let name = room.clone();
+        let doubts = (self.cx.backbone)
+            .inspect(move |state| query::edges_in_doubt(state, &name, relays.as_deref()));
+        for (edge, reason) in doubts.await? {
+            if applied.unreached.iter().all(|it| it.edge != *edge) {
+                let (edge, reason) = (edge.into(), reason.to_owned());
+                applied.unreached.push(UnreachedEdge { edge, reason });
             }
         }
         Ok(applied)

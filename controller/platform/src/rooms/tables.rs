@@ -157,17 +157,23 @@ impl Tables {
                 is_new: false,
             });
         }
-        let effect = match is_overtaken {
+        let is_permission =
+            matches!(&action.change, Some(Change::Restrict(new)) if new.permissions.is_some());
+        let overtaken_ms = self.controls.get(tx, room)?.and_then(|it| it.overtaken_ms);
+        let effect = match is_overtaken || (is_permission && overtaken_ms >= Some(action.at_ms)) {
             true => Effect::Void,
             false => self.apply(tx, room, action, now_ms)?,
         };
+        if effect == Effect::Void && matches!(action.change, Some(Change::End(_))) {
+            self.update(tx, room, |it| {
+                it.overtaken_ms = overtaken_ms.max(Some(action.at_ms))
+            })?;
+        }
         let receipt = Receipt {
             at_ms: sent_ms,
             is_void: effect == Effect::Void,
         };
         // Teachers change permissions all the time, and a repetition changes nothing.
-        let is_permission =
-            matches!(&action.change, Some(Change::Restrict(new)) if new.permissions.is_some());
         let needs_receipt = !is_permission || action.at_ms != sent_ms;
         let has_receipt = needs_receipt && self.receipts.put(tx, &id, &receipt).is_ok();
         Ok(Recorded {
@@ -313,6 +319,7 @@ pub(super) fn open(control: &mut Control, now_ms: u64) {
         *control = Control {
             created_ms: now_ms.max(control.ended_ms + 1),
             ended_ms: control.ended_ms,
+            overtaken_ms: control.overtaken_ms,
             recording: control.recording.take(),
             is_recording_interrupted: control.is_recording_interrupted,
             ..Control::default()

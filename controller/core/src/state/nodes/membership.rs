@@ -380,7 +380,8 @@ impl NodesMut<'_> {
         if let Some(node) = self.nodes.by_id.get(id) {
             let seen_ms = self.cx.unix_ms_of(node.last_seen);
             self.nodes.membership.gone.insert(id.clone(), seen_ms);
-            let rooms = self.rooms_cut_off_with(node);
+            let (rooms, occupied) = (self.rooms_cut_off_with(node), self.occupied_rooms_of(node));
+            self.nodes.failed.add(id, &occupied, seen_ms);
             self.nodes.unheard.add(id, &rooms, seen_ms);
             if let Some(known) = self.nodes.membership.known.get_mut(id) {
                 known.rooms = rooms;

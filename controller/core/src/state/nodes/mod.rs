@@ -41,6 +41,8 @@ pub(crate) struct Nodes {
     conns: BTreeMap<Conn, NodeId>,
     membership: Membership,
     unheard: Unheard,
+    /// The same for all edges whose leases have ended in this term. Their classes are not waited for.
+    failed: Unheard,
     /// When nodes that were down have come back, Unix ms.
     returned: BTreeMap<NodeId, u64>,
     name_conflicts: NameConflicts,

@@ -75,6 +75,13 @@ impl Nodes {
             .filter_map(move |(edge, until_ms)| (now_ms < *until_ms).then_some(edge))
     }
 
+    /// Whether an edge had users of a room when it failed or was cut off.
+    pub fn had_users(&self, cx: &Context, room: &RoomName, edge: &NodeId) -> bool {
+        let failed = self.failed.0.get(&room.to_string());
+        failed.is_some_and(|edges| edges.contains_key(edge))
+            || self.unheard_edges(cx, room).any(|it| it == edge)
+    }
+
     /// Whether a node is confined to a tenant, even if it is down.
     pub fn is_tenant_edge(&self, id: &NodeId) -> bool {
         match self.get(id) {
@@ -137,6 +144,10 @@ impl NodesMut<'_> {
         {
             return Vec::new();
         }
+        self.occupied_rooms_of(node)
+    }
+
+    pub(super) fn occupied_rooms_of(&self, node: &Node) -> Vec<String> {
         let has_users =
             |name: &&RoomName| self.rooms.get(*name).is_some_and(|room| room.is_occupied);
         node.rooms
@@ -150,6 +161,7 @@ impl NodesMut<'_> {
     pub fn expire_unheard(&mut self) {
         let now_ms = self.cx.now.unix_ms;
         self.nodes.unheard.expire(now_ms);
+        self.nodes.failed.expire(now_ms);
         self.nodes
             .returned
             .retain(|_, at_ms| now_ms < *at_ms + RETURN_MS);

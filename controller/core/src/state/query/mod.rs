@@ -21,9 +21,10 @@ mod rooms;
 mod routes;
 mod tenant_edges;
 mod version;
+mod witnesses;
 
 pub use self::{
     agents::*, capacity::*, catch_up::*, edge_drain::*, erasures::*, groups::*, homes::*,
     impact::*, jobs::*, limits::*, nodes::*, policies::*, policy_removal::*, preview::*,
-    recovery::*, relay_drain::*, rooms::*, routes::*, tenant_edges::*, version::*,
+    recovery::*, relay_drain::*, rooms::*, routes::*, tenant_edges::*, version::*, witnesses::*,
 };

@@ -356,7 +356,7 @@ pub fn snapshot_changes(state: &State) -> u64 {
     state.delivery.snapshots.changes()
 }
 
-/// The relays that were sent so many [`snapshot_changes`]. None: they are about to be sent.
-pub fn snapshot_holders(state: &State, changes: u64) -> Option<Vec<NodeId>> {
+/// How many [`snapshot_changes`] were sent, and to which relays. None: fewer than `changes`, and the rest is about to be sent.
+pub fn snapshot_holders(state: &State, changes: u64) -> Option<(u64, Vec<NodeId>)> {
     state.delivery.snapshots.holders(changes)
 }

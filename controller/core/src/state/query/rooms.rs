@@ -6,7 +6,6 @@ use longspan_api::{self as api, RoomSettings, StreamPath, TenantUsage};
 use longspan_proto::{
     control,
     ids::{NodeId, RoomName, Stream, Tenant},
-    wire::Role,
 };
 
 use super::{catch_up::reach, groups::view_group, policies::stream_class};
@@ -183,24 +182,6 @@ pub fn confirmation(state: &State, name: &RoomName) -> (control::Confirm, Vec<No
         control: Some(state.policies.room_control(&state.cx, &state.rooms, name)),
     };
     (confirm, edges_of(state, name))
-}
-
-/// The edges without a session that could admit a room's users meanwhile.
-pub fn edges_out_of_contact(state: &State, name: &RoomName) -> Vec<NodeId> {
-    let paths = state.policies.path_policy_of(name);
-    let residency = paths.map(|it| it.class.residency).unwrap_or_default();
-    let edges = state.nodes.membership().known().filter(|(id, known)| {
-        let edge = &known.info;
-        edge.role == Role::Edge
-            && !state.nodes.is_connected(id)
-            && state.nodes.is_away(&state.cx, known)
-            && edge
-                .tenant_edge
-                .as_ref()
-                .is_none_or(|it| it.tenant == *name.tenant)
-            && (residency.is_empty() || residency.contains(&edge.country))
-    });
-    edges.map(|(id, _)| id.clone()).collect()
 }
 
 /// The revision in the rooms' states that are sent now.

@@ -393,6 +393,7 @@ fn a_large_snapshot_goes_in_parts_and_a_change_of_it_alone() {
     assert_eq!(
         query::snapshot_holders(backbone.world.state(), changes)
             .unwrap()
+            .1
             .len(),
         5
     );

@@ -97,12 +97,13 @@ impl Snapshots {
         self.changes
     }
 
-    /// The relays that were sent so many changes. None: they are about to be sent.
-    pub fn holders(&self, changes: u64) -> Option<Vec<NodeId>> {
+    /// How many changes were sent, and to which relays. None: fewer than `changes`, and the rest is about to be sent.
+    pub fn holders(&self, changes: u64) -> Option<(u64, Vec<NodeId>)> {
         if !self.is_on || self.is_withheld {
-            return Some(Vec::new());
+            return Some((0, Vec::new()));
         }
-        (changes <= self.changes_sent).then(|| self.current.keys().cloned().collect())
+        (changes <= self.changes_sent)
+            .then(|| (self.changes_sent, self.current.keys().cloned().collect()))
     }
 
     /// A node has joined with the snapshot of this digest, or an edge was sent keys.

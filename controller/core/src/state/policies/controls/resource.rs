@@ -91,6 +91,9 @@ pub struct Control {
     pub ended_ms: u64,
     /// When it was last created or ended, also if it was so already.
     pub decided_ms: u64,
+    /// The time of the last end that was recorded only after a later decision. It has closed nothing, but its class is over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overtaken_ms: Option<u64>,
     /// It refuses participants until then.
     pub closed_until_ms: u64,
     /// The application's text.
@@ -388,6 +391,31 @@ mod tests {
             [(at, banned.banned_until_ms), (at, 0)]
         );
         assert!(!banned.has_expired(at + 36_500 * DAY_MS));
+    }
+
+    #[test]
+    fn stored_decisions_stay_readable() {
+        let stored = r#"{"identity":"ann","removed_ms":5,"banned_until_ms":900,"permissions":{},"permissions_ms":0,"decisions":[{"matter":1,"author":7,"at_ms":5,"value":900}]}"#;
+        let current = serde_json::from_str::<Restriction>(stored)
+            .unwrap()
+            .current(6, 0);
+        let ban = Decision {
+            matter: 1,
+            author: 7,
+            at_ms: 5,
+            value: 900,
+        };
+        assert_eq!(
+            (current.banned_until_ms, current.decisions),
+            (900, vec![ban])
+        );
+        let stored = r#"{"created_ms":9,"ended_ms":2,"decided_ms":9,"overtaken_ms":8,"stopped":{"cam":{"at_ms":5,"until_ms":900,"decisions":[{"matter":5,"author":7,"at_ms":5,"value":900}]}}}"#;
+        let room: Control = serde_json::from_str(stored).unwrap();
+        assert_eq!(room.overtaken_ms, Some(8));
+        assert_eq!(
+            room.state().stopped[0].decisions,
+            [Decision { matter: 5, ..ban }]
+        );
     }
 
     #[test]

@@ -1,0 +1,93 @@
+//! The edges that may serve a room without the controller's knowledge.
+
+use std::collections::BTreeSet;
+
+use longspan_proto::{
+    ids::{NodeId, RoomName},
+    wire::Role,
+};
+
+use super::edges_of;
+use crate::state::{State, resource::KnownNode};
+
+/// The known edges that the room's tenant and residency permit.
+fn admitting<'a>(state: &'a State, name: &'a RoomName) -> impl Iterator<Item = &'a KnownNode> {
+    let paths = state.policies.path_policy_of(name);
+    let residency = paths.map(|it| it.class.residency).unwrap_or_default();
+    let known = state.nodes.membership().known().map(|(_, known)| known);
+    known.filter(move |KnownNode { info: edge, .. }| {
+        edge.role == Role::Edge
+            && (edge.tenant_edge.as_ref()).is_none_or(|it| it.tenant == *name.tenant)
+            && (residency.is_empty() || residency.contains(&edge.country))
+    })
+}
+
+fn is_out_of_contact(state: &State, known: &KnownNode) -> bool {
+    !state.nodes.is_connected(&known.info.id) && state.nodes.is_away(&state.cx, known)
+}
+
+/// The edges that may not enforce a change although the room's edges have confirmed it, each with the reason. `relays`: for a
+/// removal, those that have it in their snapshots.
+pub fn edges_in_doubt(
+    state: &State,
+    name: &RoomName,
+    relays: Option<&[NodeId]>,
+) -> Vec<(NodeId, &'static str)> {
+    let lacks_it = |it: &&KnownNode| {
+        it.info.role == Role::Relay
+            && it.down_ms.is_none()
+            && !state.cx.limits.snapshot_max_age.is_zero()
+            && relays.is_some_and(|relays| !relays.contains(&it.info.id))
+    };
+    let known = state.nodes.membership().known().map(|(_, known)| known);
+    let behind = BTreeSet::from_iter(known.filter(lacks_it).map(|it| &it.info.country));
+    let created_ms = state.policies.control(name).map_or(0, |it| it.created_ms);
+    let serving = edges_of(state, name);
+    let doubt = |edge: &KnownNode| {
+        let is_away = is_out_of_contact(state, edge);
+        if is_away && relays.is_some() {
+            Some("it is out of contact, and may admit users meanwhile")
+        } else if is_away
+            && edge.down_ms.is_none_or(|ms| ms > created_ms)
+            && state.nodes.had_users(&state.cx, name, &edge.info.id)
+        {
+            Some("it is out of contact, and may still have users of this class")
+        } else if behind.contains(&edge.info.country) && !serving.contains(&edge.info.id) {
+            Some(
+                "a relay of its country has not confirmed the change, so it may admit users meanwhile",
+            )
+        } else {
+            None
+        }
+    };
+    let doubts =
+        admitting(state, name).filter_map(|edge| Some((edge.info.id.clone(), doubt(edge)?)));
+    doubts.collect()
+}
+
+/// The edges that may have events of a room that its journal lacks. `is_late`: its class has ended without a controller, so
+/// nobody knows which edges have served it.
+pub fn witnesses(state: &State, name: &RoomName, is_late: bool) -> Vec<NodeId> {
+    let is_unknown = |it: &&KnownNode| {
+        is_out_of_contact(state, it)
+            && (is_late || (state.grace.is_running() && it.down_ms.is_none()))
+    };
+    let unknown = admitting(state, name)
+        .filter(is_unknown)
+        .map(|it| &it.info.id);
+    let others = unknown.chain(state.nodes.unheard_edges(&state.cx, name));
+    others.cloned().chain(edges_of(state, name)).collect()
+}
+
+/// The ephemeral edges that have no session although a relay of their region has one. They have exited, and are not cut off.
+pub fn exited_edges(state: &State) -> Vec<NodeId> {
+    let (nodes, membership) = (&state.nodes, state.nodes.membership());
+    let exited = membership.known().filter(|(id, known)| {
+        membership.is_ephemeral(id)
+            && !nodes.is_connected(id)
+            && nodes
+                .relays_in(&known.info.region)
+                .any(|it| it.conn.is_some())
+    });
+    exited.map(|(id, _)| id.clone()).collect()
+}
