@@ -311,6 +311,9 @@ impl Edge {
                 Box::pin(ready(is_witnessed)),
             );
             jobs.send_last_reports(streams.node.has_controller()).await;
+            if jobs.has_handed_over() {
+                streams.node.report_handed_over().await;
+            }
             node_stop.cancel();
             drop(answers.await);
             if let Err(error) = node.await {

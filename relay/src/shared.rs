@@ -21,7 +21,7 @@ use longspan_proto::{
 };
 use longspan_topology::routes::Routes;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -89,6 +89,8 @@ pub(crate) struct Shared {
     pub delivery: Mutex<Option<control::Delivery>>,
     /// The IDs in an edge's own key file.
     pub own_keys: Mutex<Vec<String>>,
+    /// The edge stops with nothing that only it knows.
+    pub handed_over: Notify,
     /// The CPU use that is reported, once it is measured.
     pub cpu_percent: Mutex<Option<u32>>,
     /// The limits that tenants share.

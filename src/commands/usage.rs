@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use chrono::{DateTime, FixedOffset};
 use clap::Args;
 use longspan_api::{UsageGrouping, UsageReport, UsageRow};
-use longspan_command::{Context, Outcome, output, table};
+use longspan_command::{Context, Failure, Outcome, output, table};
 
 use super::{changes::with_query, printable};
 
@@ -69,7 +69,20 @@ pub async fn run(options: Options, context: &Context) -> Outcome {
     };
     let (api, path) = (context.api()?, with_query(route, &query));
     match options.csv || options.excel {
-        true => output::print(&api.text(&path).await?),
+        true => {
+            let csv = api.text(&path).await?;
+            output::print(&csv)?;
+            // The column `complete` is the last but one.
+            match csv
+                .lines()
+                .any(|row| row.rsplit(',').nth(1) == Some("false"))
+            {
+                true => Err(Failure::unconfirmed(
+                    "the usage of some nodes is missing; the report without --csv names them",
+                )),
+                false => Ok(()),
+            }
+        }
         false => printable::show_whole(
             context.format,
             api.get(&path).await?,

@@ -150,6 +150,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
     Ok(match message.message.ok_or("empty message")? {
         M::Join(_) => return Err("duplicate join message".into()),
         M::Heartbeat(_) => NodeMessage::Heartbeat,
+        M::HandedOver(_) => NodeMessage::HandedOver,
         M::Links(links) => NodeMessage::Links(list("links", links.links, max_links, link)?),
         M::TableAck(ack) => NodeMessage::Ack(version("table_ack.version", ack.version)?),
         M::TableNack(mut nack) => {

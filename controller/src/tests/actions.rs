@@ -194,6 +194,21 @@ async fn a_late_end_does_not_close_a_room_that_was_created_again_while_it_was_op
 }
 
 #[tokio::test]
+async fn a_mute_ends_with_its_class_although_the_next_creation_overtakes_the_end() {
+    let controller = Running::embedded().await;
+    controller.succeed("/rooms", json!({"room": "math"})).await;
+    let at_ms = unix_ms() + 1;
+    eventually("a later time", async || unix_ms() > at_ms + 1).await;
+    controller.succeed("/rooms", json!({"room": "math"})).await;
+    let mute = set_audio("dan", false, at_ms, 0);
+    let end = action("end", at_ms + 1, Change::End(at_ms + HOUR_MS));
+    controller.deliver([mute.clone(), end]).await;
+    assert!(controller.restricted().await.is_empty());
+    controller.deliver([mute]).await;
+    assert!(controller.restricted().await.is_empty());
+}
+
+#[tokio::test]
 async fn a_ban_names_an_edge_out_of_contact_that_does_not_serve_its_room() {
     let controller = Running::embedded().await;
     controller.succeed("/rooms", json!({"room": "math"})).await;

@@ -224,6 +224,11 @@ impl Jobs {
         self.is_unfinished.load(Relaxed)
     }
 
+    /// After the last reports: whether this is an ephemeral edge that has nothing left that only it knows.
+    pub fn has_handed_over(&self) -> bool {
+        self.is_ephemeral.load(Relaxed) && !self.is_unfinished()
+    }
+
     /// Makes these the edge's jobs, and returns their statuses.
     pub fn assign(
         &self,

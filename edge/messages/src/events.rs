@@ -20,6 +20,7 @@ use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{Erasure, RoomEvent, answer::Reply, query::Request},
     ids::{RoomName, SessionId},
+    version::CURRENT,
 };
 use longspan_roomlog::journal::{Queue, Reporter};
 use longspan_rooms::{Room, Rooms, roster::Change};
@@ -135,7 +136,8 @@ impl Events {
         let Some(rooms) = self.rooms.upgrade().filter(|it| !it.stop.is_cancelled()) else {
             return;
         };
-        let (event, has_controller) = (event(room, change), rooms.node.has_controller());
+        let (mut event, has_controller) = (event(room, change), rooms.node.has_controller());
+        event.spares_later = !event.ends && rooms.node.backbone_version() >= CURRENT;
         let Reporters { all, current } = &mut *self.reporters.lock();
         let of_room = current.entry(room.name().clone()).or_insert_with(|| {
             let reporter = Reporter::new(rooms.node.id().clone(), SessionId(rand::random()));

@@ -43,6 +43,7 @@ impl World {
             identity: identity.to_owned(),
             at_ms: now_ms,
             ends,
+            spares_later: !ends,
             reason: if ends { "left" } else { "" }.into(),
             ended_ms: (node.rooms.get(room))
                 .and_then(|it| Some(it.control.as_ref()?.ended_ms))

@@ -8,7 +8,9 @@ use std::{
 use longspan_autonomy::{Input, directory::NodeInfo};
 use longspan_proto::{
     LEADER_METADATA, RETRY_METADATA,
-    control::{FromNode, Join, ToNode, Traced, from_node, nodes_client::NodesClient, to_node},
+    control::{
+        FromNode, HandedOver, Join, ToNode, Traced, from_node, nodes_client::NodesClient, to_node,
+    },
     ids::NodeId,
     patch::Patches,
     wire::Role,
@@ -176,6 +178,7 @@ async fn run(
             Ok(()) = peers.changed() => session.report_attached(|| shared.attached()),
             () = shared.rooms.changed.notified() => session.report_rooms(clock.now()),
             () = sleep_until(clock.instant(session.poll_timeout())) => session.handle_timeout(clock.now(), is_linked),
+            () = shared.handed_over.notified() => send(&sender, from_node::Message::HandedOver(HandedOver {})).await?,
             () = shared.stop.cancelled() => return Err("this node is shutting down".into()),
         }
     }

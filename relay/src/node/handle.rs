@@ -12,7 +12,10 @@ use longspan_proto::{
     wire::{Role, Start, call::Open, call::Verb, ticket::Terms, transfer::TransferTarget},
 };
 use longspan_topology::graph;
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    time::sleep,
+};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
@@ -325,6 +328,14 @@ impl Handle {
     /// Sets the IDs in an edge's own key file, for the controller.
     pub fn set_own_keys(&self, ids: Vec<String>) {
         *self.shared.own_keys.lock() = ids;
+    }
+
+    /// Tells the controller that this edge stops with nothing that only it knows. Without this it waits for the edge's return.
+    pub async fn report_handed_over(&self) {
+        /// The message has no answer, and would be lost if the session ended at once.
+        const DELIVERY: Duration = Duration::from_millis(500);
+        self.shared.handed_over.notify_one();
+        sleep(DELIVERY).await;
     }
 
     /// Sets the CPU use that the node reports to the controller. Each change costs a status message, so noise is ignored.

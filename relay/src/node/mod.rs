@@ -139,6 +139,7 @@ impl Node {
             load: Mutex::default(),
             delivery: Mutex::default(),
             own_keys: Mutex::default(),
+            handed_over: Default::default(),
             cpu_percent: Mutex::default(),
             pools: Default::default(),
             is_overloaded: false.into(),

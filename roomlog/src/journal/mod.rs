@@ -213,14 +213,23 @@ impl Journal {
     /// A participant has joined, or a stream has started, at one edge.
     fn begin(&mut self, now_ms: u64, id: SessionId, mut event: RoomEvent) {
         let (subject, ended_ms) = (subject(&event), std::mem::take(&mut event.ended_ms));
+        let spares_later = std::mem::take(&mut event.spares_later);
         if event.at_ms < self.erased_ms {
             return;
         }
         // The room was ended and reopened before a controller saw it empty.
         if self.started_ms > 0 && ended_ms > self.started_ms {
             let ended_ms = ended_ms.min(now_ms);
+            let later = if spares_later {
+                self.joins_after(ended_ms)
+            } else {
+                Vec::new()
+            };
             self.leave_all(now_ms, |_| true, ended_ms, "room_ended");
             self.end(now_ms, ended_ms, "ended");
+            for (id, join) in later {
+                self.begin(now_ms, id, join);
+            }
         }
         let Some(mut attendee) = self.take_attendee(&subject) else {
             return;
@@ -254,6 +263,24 @@ impl Journal {
             self.push(now_ms, event);
         }
         self.put_attendee(attendee);
+    }
+
+    /// The joins and starts of those who are present and came after an end, at edges that did not know of it.
+    fn joins_after(&self, ended_ms: u64) -> Vec<(SessionId, RoomEvent)> {
+        let mut joins = Vec::new();
+        for it in self.attendees.values().filter(|it| it.joined_ms > ended_ms) {
+            let join = RoomEvent {
+                at_ms: it.joined_ms,
+                identity: it.identity.clone(),
+                name: it.name.clone(),
+                stream: it.stream.clone(),
+                livekit: it.livekit.clone(),
+                ..RoomEvent::default()
+            };
+            joins.extend(it.sessions.iter().map(|id| (session_id(id), join.clone())));
+        }
+        joins.sort_by_key(|(_, join)| join.at_ms);
+        joins
     }
 
     /// Removes an attendee in order to change it, or makes a new one. `None` if there is no space.

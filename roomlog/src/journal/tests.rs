@@ -358,6 +358,30 @@ fn a_join_after_the_end_of_a_room_starts_it_again() {
 }
 
 #[test]
+fn a_join_after_an_end_that_its_edge_did_not_know_continues_in_the_next_class() {
+    let (mut group, mut one, mut two) = (Group::new(), reporter(1), reporter(2));
+    group.report(
+        &mut one,
+        [event("anna", false, 100), event("raj", false, 250)],
+    );
+    let reopened = RoomEvent {
+        ended_ms: 200,
+        spares_later: true,
+        ..event("ben", false, 300)
+    };
+    group.report(&mut two, [reopened]);
+    group.report(&mut one, [event("raj", true, 400)]);
+    let story = [
+        "-@200 ended",
+        "+@250",
+        "+raj@250",
+        "+ben@300",
+        "-raj@400 disconnected",
+    ];
+    assert_eq!(group.story()[5..], story);
+}
+
+#[test]
 fn a_journal_is_bounded_and_expires() {
     let (mut group, mut edge) = (Group::new(), reporter(1));
     let visit = |n| [false, true].map(|ends| event(&format!("{n:032}"), ends, 100));

@@ -129,6 +129,9 @@ pub struct KnownNode {
     /// The rooms that had users there when it was cut off, as `tenant/room`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rooms: Vec<String>,
+    /// It is an edge that has stopped with nothing that only it knows, so nobody waits for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_handed_over: bool,
 }
 
 /// `tenants/{tenant}/rooms/{room}`: which placement group has the room's log.

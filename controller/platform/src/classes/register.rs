@@ -88,7 +88,8 @@ pub struct Witnesses {
     pub presence: BTreeMap<String, bool>,
     /// Those that may have served it, beside those in its events.
     others: Vec<NodeId>,
-    exited: Vec<NodeId>,
+    /// They have stopped after reporting everything.
+    handed_over: BTreeSet<String>,
     /// Edges of release 0.9.0 cannot confirm, so one that is in contact is not asked.
     asks_all: bool,
 }
@@ -99,18 +100,21 @@ impl Witnesses {
         Witnesses {
             presence: query::presence(state),
             others: query::witnesses(state, room, age_ms > 2 * LATE_MS),
-            exited: query::exited_edges(state),
+            handed_over: query::handed_over(state),
             asks_all: query::backbone_version(state) >= CURRENT,
         }
     }
 
-    /// An edge that was not lost, and has exited or is no node any more, has left in order.
+    /// An edge that was not lost, and has handed over or is no node any more, has left in order.
     fn is_absent(&self, edge: &str) -> bool {
-        self.presence.get(edge) == Some(&false) && self.exited.iter().all(|it| **it != *edge)
+        self.presence.get(edge) == Some(&false) && !self.handed_over.contains(edge)
     }
 
     fn has_to_confirm(&self, edge: &str) -> bool {
-        self.is_absent(edge) || (self.asks_all && self.presence.get(edge) == Some(&true))
+        self.is_absent(edge)
+            || (self.asks_all
+                && !self.handed_over.contains(edge)
+                && self.presence.get(edge) == Some(&true))
     }
 }
 
@@ -250,7 +254,11 @@ impl Register {
             unreported: missing.map(|edge| (edge, Absence::Awaited)).collect(),
             ..End::default()
         };
-        let visitors = self.visitors(end.at_ms);
+        let mut visitors = self.visitors(end.at_ms);
+        // Those who joined after the end, at an edge that did not know of it, continue in the next class.
+        visitors.retain(|Visitor(_, _, first_ms, .., total_ms)| {
+            *first_ms <= end.at_ms || *total_ms > 0
+        });
         let joins = visitors.iter().map(|Visitor(_, _, first_ms, ..)| *first_ms);
         end.first_joined_ms = joins.min().filter(|ms| ms + LATE_MS < class_ms);
         end.participants = visitors.len() as u32;

@@ -86,7 +86,13 @@ impl Classes {
         end: &End,
         presence: &Presence,
     ) -> Result<(Vec<(String, bool)>, Option<Register>), Error> {
-        let room = &class.name();
+        if awaited(&end.unreported).next().is_none() {
+            return Ok(Default::default());
+        }
+        let (room, handed_over) = (
+            &class.name(),
+            self.cx.backbone.inspect(query::handed_over).await?,
+        );
         let request = Request::Reported(ReportedQuery {
             tenant: room.tenant.to_string(),
             room: room.room.to_string(),
@@ -95,7 +101,13 @@ impl Classes {
         let asked =
             Vec::from_iter(back.filter_map(|edge| Some((edge.parse().ok()?, request.clone()))));
         let (replies, _) = self.cx.backbone.query_edges(asked).await;
-        if replies.is_empty() {
+        let mut reported = Vec::from_iter(replies.iter().map(|(edge, _)| edge.to_string()));
+        reported.extend(
+            awaited(&end.unreported)
+                .filter(|it| handed_over.contains(*it))
+                .cloned(),
+        );
+        if reported.is_empty() {
             return Ok(Default::default());
         }
         let mut found = Vec::new();
@@ -121,9 +133,7 @@ impl Classes {
                 .iter()
                 .any(|later| later.has_join_before(edge, end.at_ms))
         };
-        let confirmed = replies
-            .iter()
-            .map(|(edge, _)| (edge.to_string(), is_late(edge)));
+        let confirmed = reported.iter().map(|edge| (edge.clone(), is_late(edge)));
         Ok((confirmed.collect(), own.filter(|it| it.is_amended)))
     }
 

@@ -203,6 +203,24 @@ mod tests {
     }
 
     #[test]
+    fn an_overtaken_end_ends_its_class_unless_that_has_continued() {
+        let control = Control {
+            created_ms: 60_000,
+            overtaken_ms: Some(50_000),
+            ..Control::default()
+        };
+        for (changed_ms, reason) in [(50_100, Some("ended")), (90_000, None)] {
+            let status = JournalStatus {
+                started_ms: 1,
+                changed_ms,
+                is_empty: true,
+                ..JournalStatus::default()
+            };
+            assert_eq!(end_reason(&status, &control, 100_000), reason);
+        }
+    }
+
+    #[test]
     fn a_break_ends_no_class_whose_users_are_cut_off() {
         let rules = merge(
             BacklogStatus::default(),

@@ -81,6 +81,7 @@ pub fn incoming(tenant: &str, message: NodeMessage) -> Option<NodeMessage> {
         NodeMessage::Sealed(_) => None,
         // These are about itself and its own links, or answer what it was asked.
         NodeMessage::Heartbeat
+        | NodeMessage::HandedOver
         | NodeMessage::Links(_)
         | NodeMessage::Ack(_)
         | NodeMessage::Nack { .. }

@@ -200,10 +200,9 @@ impl Cutter {
     }
 
     /// A group's wall clock is that of its key frame's arrival. If that was late, the frames after it seem later than they were.
+    /// Later groups count too: of a queue that arrives at once, only the last group is on time.
     fn least_wall_offset(&self, number: u64) -> i64 {
-        let recent = self
-            .groups
-            .range(number.saturating_sub(CLOCK_GROUPS)..=number);
+        let recent = self.groups.range(number.saturating_sub(CLOCK_GROUPS)..);
         let begun = recent.filter(|(_, it)| it.tracks.iter().any(|it| it.start.is_some()));
         begun.map(|(_, it)| it.wall_offset()).min().unwrap_or(0)
     }

@@ -161,6 +161,21 @@ fn a_late_key_frame_costs_no_frame_before_the_end() {
 }
 
 #[test]
+fn a_queue_that_arrives_just_before_the_end_is_kept_whole() {
+    let mut queue: Vec<_> = (0..3).flat_map(both).collect();
+    for (_, event) in &mut queue {
+        if let TrackEvent::Group(start) = event {
+            start.origin_time = WALL + 4_000_000;
+        }
+    }
+    let segments = cutter(queue).finish(Some(WALL + 5_000_000));
+    assert_eq!(
+        Vec::from_iter(segments.map(|it| it.frames[0])),
+        [50, 50, 26]
+    );
+}
+
+#[test]
 fn a_very_long_group_is_cut_into_pieces_with_every_frame_once() {
     let mut all = Kind::ALL.map(|kind| events(kind, 0, 70)).concat();
     all.sort_by_key(|(_, event)| match event {

@@ -151,6 +151,10 @@ impl State {
                 members,
                 held,
             } => self.watch(&id, room, (viewers, members), held),
+            NodeMessage::HandedOver => {
+                self.nodes.handed_over(&id);
+                self.sync(&id);
+            }
             NodeMessage::Unwatch(room) => self.unwatch(&id, &room),
             NodeMessage::Status(status, groups, moves, policies) => {
                 if self.nodes.set_status(&id, status) && self.delivery.subset_of(&id).is_some() {

@@ -138,6 +138,8 @@ pub enum NodeMessage {
     },
     /// It no longer serves the room.
     Unwatch(RoomName),
+    /// An edge stops, and has nothing that only it knows.
+    HandedOver,
     /// Its load; the state of each placement group it is a member of; of each room move out of one of
     /// them; and of each room policy in the groups it leads.
     Status(

@@ -57,6 +57,12 @@ impl Membership {
             .is_some_and(|known| known.down_ms.is_some())
     }
 
+    pub(super) fn has_handed_over(&self, node: &NodeId) -> bool {
+        self.known
+            .get(node)
+            .is_some_and(|known| known.has_handed_over)
+    }
+
     pub fn is_ephemeral(&self, node: &NodeId) -> bool {
         self.ephemeral.contains(node)
     }

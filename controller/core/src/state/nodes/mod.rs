@@ -68,6 +68,8 @@ pub(crate) struct Node {
     links_up: BTreeMap<(NodeId, Net), bool>,
     /// The other end of the session's connection.
     pub caller: Caller,
+    /// See [`resource::KnownNode::has_handed_over`]. Unknown until it joins this controller.
+    has_handed_over: Option<bool>,
 
     /// The lease exists in the store, as far as is known.
     pub has_lease: bool,
@@ -147,6 +149,7 @@ impl Node {
             hears: BTreeSet::new(),
             links_up: BTreeMap::new(),
             caller: Caller::default(),
+            has_handed_over: None,
             has_lease: false,
             renew_lease: false,
             reported: Time::ZERO,
@@ -188,6 +191,7 @@ impl Node {
         let lease = self.lease;
         *self = Node {
             conn: Some(conn),
+            has_handed_over: Some(false),
             has_lease: self.has_lease,
             renew_lease: true,
             pending_call: self.pending_call,

@@ -194,6 +194,7 @@ impl NodesMut<'_> {
                     ..node.info.clone()
                 },
                 down_ms: None,
+                has_handed_over: self.nodes.has_handed_over(&node.info.id),
             })),
             Key::Edge(name, edge) => {
                 let since_ms = self.rooms.get(name)?.edges.get(edge)?.since_ms;

@@ -8,7 +8,7 @@ use std::{
 use longspan_proto::ids::{NodeId, RoomName};
 
 use super::{Node, Nodes};
-use crate::state::{NodesMut, context::Context, resource::KnownNode};
+use crate::state::{NodesMut, context::Context, key::Key, resource::KnownNode};
 
 /// A double lesson may run behind a closed border.
 // limit: time for which a class at a cut-off edge is waited for | room | The class, its recording and its restreams end
@@ -99,9 +99,24 @@ impl Nodes {
         let is_awaited =
             |down_ms: u64| u128::from(cx.now.unix_ms.saturating_sub(down_ms)) < awaited.as_millis();
         match self.is_connected(id) {
+            _ if self.has_handed_over(id) => false,
             true => self.is_just_back(cx, id),
             false => known.down_ms.is_none_or(is_awaited) && !self.membership.is_revoked(id),
         }
+    }
+
+    /// An edge reports that it stops with nothing that only it knows.
+    pub fn handed_over(&mut self, id: &NodeId) {
+        if let Some(node) = self.by_id.get_mut(id) {
+            node.has_handed_over = Some(true);
+            node.dirty.insert(Key::Known(id.clone()));
+        }
+    }
+
+    /// Whether that was the last that was heard of it.
+    pub fn has_handed_over(&self, id: &NodeId) -> bool {
+        let reported = self.by_id.get(id).and_then(|node| node.has_handed_over);
+        reported.unwrap_or_else(|| self.membership.has_handed_over(id))
     }
 
     /// Whether a node with a session was down until a moment ago.

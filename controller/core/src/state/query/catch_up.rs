@@ -1,6 +1,6 @@
 //! Whether events of a room may still be on their way after an outage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_proto::{ids::RoomName, wire::Role};
 
@@ -45,4 +45,11 @@ pub fn presence(state: &State) -> BTreeMap<String, bool> {
     all.filter(|id| !nodes.membership().is_revoked(id))
         .map(|id| (id.to_string(), is_present(id)))
         .collect()
+}
+
+/// The edges that have stopped with nothing that only they know.
+pub fn handed_over(state: &State) -> BTreeSet<String> {
+    let all = state.nodes.membership().known().map(|(id, _)| id);
+    let all = all.filter(|id| state.nodes.has_handed_over(id));
+    all.map(ToString::to_string).collect()
 }

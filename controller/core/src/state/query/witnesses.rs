@@ -78,16 +78,3 @@ pub fn witnesses(state: &State, name: &RoomName, is_late: bool) -> Vec<NodeId> {
     let others = unknown.chain(state.nodes.unheard_edges(&state.cx, name));
     others.cloned().chain(edges_of(state, name)).collect()
 }
-
-/// The ephemeral edges that have no session although a relay of their region has one. They have exited, and are not cut off.
-pub fn exited_edges(state: &State) -> Vec<NodeId> {
-    let (nodes, membership) = (&state.nodes, state.nodes.membership());
-    let exited = membership.known().filter(|(id, known)| {
-        membership.is_ephemeral(id)
-            && !nodes.is_connected(id)
-            && nodes
-                .relays_in(&known.info.region)
-                .any(|it| it.conn.is_some())
-    });
-    exited.map(|(id, _)| id.clone()).collect()
-}

@@ -220,6 +220,32 @@ fn resources_of_connected_nodes_are_written_again_after_their_leases_expire() {
 }
 
 #[test]
+fn nobody_waits_for_an_edge_that_has_handed_over() {
+    use crate::state::query::{handed_over, is_any_edge_away};
+
+    for has_handed_over in [false, true] {
+        let (mut world, [relay, hk, sg]) = class();
+        if has_handed_over {
+            world.receive(sg, NodeMessage::HandedOver);
+        }
+        world.input(0, Input::Disconnected(sg));
+        world.advance_with_heartbeats(&[relay, hk], 20);
+        assert_eq!(
+            is_any_edge_away(&world.controllers[0].state),
+            !has_handed_over
+        );
+
+        let second = world.elect();
+        world.settle();
+        let edges = handed_over(&world.controllers[second].state);
+        assert_eq!(edges.contains("sg-edge-1"), has_handed_over);
+        world.join_at(second, "sg-edge-1", 2, 0);
+        world.settle();
+        assert!(handed_over(&world.controllers[second].state).is_empty());
+    }
+}
+
+#[test]
 fn deposed_controller_writes_nothing() {
     let (mut world, [_, hk, _]) = class();
     granted(1, world.claim("hk-edge-1", CLASS, "ann"));

@@ -46,6 +46,13 @@ fn edges_that_have_failed_beside_their_relay_or_are_removed_are_not_waited_for()
 }
 
 #[test]
+fn a_mute_names_the_failed_edges_of_its_own_room() {
+    let world = without(&[3, 4]);
+    let doubts = |name| query::edges_in_doubt(world.state(), &room(name), None).len();
+    assert_eq!((doubts("class"), doubts("other")), (2, 0));
+}
+
+#[test]
 fn an_edge_that_gets_through_does_not_end_the_partition() {
     let partition = query::view_partition(without(&[0, 3]).state()).unwrap();
     assert_eq!(partition.nodes, ["hk-edge-1", "hk-relay-1"]);
