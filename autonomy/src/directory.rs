@@ -22,6 +22,8 @@ pub struct Directory {
     pub tenant_edges: BTreeMap<NodeId, control::TenantEdge>,
     /// The backbone's version, for [`Version::from_wire`](longspan_proto::version::Version::from_wire).
     pub backbone_version: u32,
+    /// It lacks some edges of a large backbone.
+    pub is_subset: bool,
 }
 
 impl Directory {
@@ -68,6 +70,7 @@ impl Directory {
             ticket_keys: directory.ticket_keys,
             tenant_edges,
             backbone_version: directory.backbone_version,
+            is_subset: directory.is_subset,
         }
     }
 }

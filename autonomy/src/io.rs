@@ -50,6 +50,8 @@ pub struct Audience {
     pub asked: BTreeSet<NodeId>,
     /// Those that learn of it only from a controller.
     pub out_of_contact: BTreeSet<NodeId>,
+    /// So do edges that this one does not know.
+    pub has_unknown: bool,
 }
 
 /// What has happened. The driver numbers calls and claims, in rising order.

@@ -87,6 +87,7 @@ impl Snapshot {
         let entries = places.iter().map(|at| self.entries[*at].clone());
         let rest = Directory {
             digest: 0,
+            is_subset: true,
             ..self.rest.clone()
         };
         Snapshot {
@@ -103,6 +104,7 @@ impl Snapshot {
             && *own
                 == Directory {
                     digest: own.digest,
+                    is_subset: true,
                     ..other.clone()
                 }
     }

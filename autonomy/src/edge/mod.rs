@@ -139,6 +139,7 @@ impl Edge {
                     .is_none_or(|it| it.tenant == state.tenant)
                 && (state.residency.is_empty() || state.residency.contains(&it.country))
         });
+        audience.has_unknown = is_removal && cx.directory.is_subset;
         // Only the relays of this country keep the action for edges that do not serve the room now.
         for id in admitting.map(|it| it.id.clone()) {
             match cx.is_domestic(&id) && (!is_split || audience.asked.contains(&id)) {

@@ -75,14 +75,16 @@ impl Rooms {
             let audience = self.node.audience(room.name(), removes);
             let (_, mut unreached) = self.ask_all(audience.asked, room, &question).await;
             unreached.retain(|it| !audience.out_of_contact.iter().any(|edge| **edge == it.edge));
-            unreached.extend(audience.out_of_contact.into_iter().map(|edge| {
-                UnreachedEdge {
-                    edge: edge.into(),
-                    reason:
-                        "it learns of the change from a controller, and may admit users meanwhile"
-                            .to_owned(),
-                }
-            }));
+            let others = audience.out_of_contact.iter().map(|edge| edge.as_str());
+            let reason = "it learns of the change from a controller, and may admit users meanwhile";
+            unreached.extend(
+                others
+                    .chain(audience.has_unknown.then_some("*"))
+                    .map(|edge| UnreachedEdge {
+                        edge: edge.into(),
+                        reason: reason.into(),
+                    }),
+            );
             Ok(Applied { unreached })
         })
     }

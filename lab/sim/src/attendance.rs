@@ -145,6 +145,8 @@ impl World {
                 journal: Journal::new(now_ms),
                 leader: None,
                 heard: BTreeMap::new(),
+                edges: BTreeMap::new(),
+                lost: Vec::new(),
             });
         let answer = match request {
             Request::Events(report) => hosted.journal.apply(now_ms, Change::Report(report)),
@@ -157,6 +159,7 @@ impl World {
         let answer = answer.expect("a report or a heartbeat");
         if let Answer::RosterHeld { session, .. } = answer {
             hosted.heard.insert(session, self.now);
+            hosted.edges.insert(session, edge);
         }
         outbox.queue.answered(edge_ms, &answer);
         if outbox.queue.has_report() {
@@ -199,6 +202,7 @@ impl World {
                     ..EdgeSession::default()
                 };
                 hosted.journal.apply(now_ms, Change::Lost(lost));
+                hosted.lost.push((hosted.edges[&session], now_ms - EDGE_TIMEOUT.as_millis() as u64));
             }
         }
     }

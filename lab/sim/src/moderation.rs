@@ -265,6 +265,15 @@ impl World {
         };
         (survey.waiting, survey.unreached) =
             (indexes(audience.asked), indexes(audience.out_of_contact));
+        let unknown = (self.layout.relays..self.nodes.len()).filter(|it| {
+            self.nodes[node]
+                .directory
+                .get(self.layout.name(*it))
+                .is_none()
+        });
+        survey
+            .unreached
+            .extend(unknown.filter(|_| audience.has_unknown));
         request.survey = Some(survey);
     }
 

@@ -143,7 +143,7 @@ fn play_classes(plan: &Plan, watch: Watch<'_>) -> Outcome {
     let (mut operations, mut classes) = (Operations::default(), Classes::default());
     let is_moderated = plan.size == Size::Moderation;
     if is_moderated {
-        world.tick();
+        world.begin_moderation();
     }
     let mut run_until = |world: &mut World, until, fault| loop {
         world.check();

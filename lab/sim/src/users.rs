@@ -8,7 +8,9 @@ use longspan_access::{
     control::{self, Marks},
 };
 use longspan_autonomy::rooms::RoomWatch;
-use longspan_proto::ids::RoomName;
+use longspan_core::state::version::Record;
+use longspan_proto::{ids::RoomName, version::CURRENT};
+use longspan_store::Collection;
 
 use crate::{
     records::{Session, User, Visit},
@@ -41,6 +43,17 @@ impl World {
             visits: Vec::new(),
         });
         self.records.users.len() - 1
+    }
+
+    /// Stores the version of a backbone that `init` has made, and begins to tick.
+    pub(crate) fn begin_moderation(&mut self) {
+        let record = Record {
+            version: CURRENT,
+            ..Record::default()
+        };
+        let stored = self.transact(|tx| Collection::detached(&[]).put(tx, &(), &record));
+        stored.expect("it has no limit");
+        self.tick();
     }
 
     /// Repeats itself.

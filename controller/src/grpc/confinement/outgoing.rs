@@ -87,7 +87,7 @@ impl Outgoing {
         all.revoked = (revoked.map(|it| only!(Revoked { node, accepted_key } of it))).collect();
         self.visible
             .extend(all.nodes.iter().map(|it| it.id.clone()));
-        only!(Directory { nodes, ticket_keys, revoked, controllers, backbone_version } of all)
+        only!(Directory { nodes, ticket_keys, revoked, controllers, backbone_version, is_subset } of all)
     }
 
     fn change(&mut self, change: DirectoryChange) -> Option<DirectoryChange> {

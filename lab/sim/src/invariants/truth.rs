@@ -15,8 +15,8 @@ use crate::{
 const SKEW: Duration = Duration::from_millis(1_100);
 /// The same for the time of one visit, in ms.
 const VISIT_MS: u64 = 1_100;
-/// A visit that ends with its edge's process ends at the last heartbeat or file, which is up to 5 s old.
-const CRASHED_VISIT_MS: u64 = 6_100;
+/// The same if its edge was lost, which is dated by the last heartbeat or file (docs/developer/events.md).
+const LOST_VISIT_MS: u64 = 8_000 + VISIT_MS;
 
 impl World {
     /// [`Invariant::Banned`] for a user who gets a frame.
@@ -102,16 +102,7 @@ impl World {
                     visit.joined_ms.max(time.start)..span(visit).end.min(time.end)
                 }));
                 let all = Vec::from_iter(visits.iter().map(|(_, visit)| span(visit)));
-                let tolerance: u64 = visits
-                    .iter()
-                    .map(|(_, it)| {
-                        if it.has_crashed {
-                            CRASHED_VISIT_MS
-                        } else {
-                            VISIT_MS
-                        }
-                    })
-                    .sum();
+                let tolerance: u64 = visits.iter().map(|(edge, it)| self.precision(room, *edge, it)).sum();
                 let listed = |visitors: &[Visitor]| {
                     visitors
                         .iter()
@@ -131,6 +122,16 @@ impl World {
                     listed(visitors)
                 );
             }
+        }
+    }
+
+    /// How exactly a journal can know the duration of a visit, in ms.
+    fn precision(&self, room: &RoomName, edge: usize, visit: &Visit) -> u64 {
+        let near = visit.joined_ms..span(visit).end.saturating_add(LOST_VISIT_MS);
+        let mut lost = self.records.journals[room].lost.iter();
+        match visit.has_crashed || lost.any(|(other, at_ms)| *other == edge && near.contains(at_ms)) {
+            true => LOST_VISIT_MS,
+            false => VISIT_MS,
         }
     }
 

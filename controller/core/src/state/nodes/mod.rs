@@ -60,6 +60,8 @@ pub(crate) struct Node {
     ttl: Duration,
     /// The session's connection, while there is one.
     pub conn: Option<Conn>,
+    /// When that connection began.
+    pub joined: Time,
     pub last_seen: Time,
     pub status: Option<NodeStatus>,
     /// The senders of the links that it reported as up last, including nodes whose lease has expired.
@@ -144,6 +146,7 @@ impl Node {
             lease,
             ttl: Duration::ZERO,
             conn: None,
+            joined: now,
             last_seen: now,
             status: None,
             hears: BTreeSet::new(),

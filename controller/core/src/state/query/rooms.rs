@@ -173,7 +173,7 @@ pub fn rooms_in_use(state: &State, tenant: &Tenant) -> Vec<RoomName> {
     used.map(|(name, _)| name.clone()).collect()
 }
 
-/// The request with which edges confirm a room's control, and the edges that serve the room.
+/// The request with which edges confirm a room's control, and the edges that may serve the room.
 pub fn confirmation(state: &State, name: &RoomName) -> (control::Confirm, Vec<NodeId>) {
     let confirm = control::Confirm {
         tenant: name.tenant.to_string(),
@@ -181,7 +181,7 @@ pub fn confirmation(state: &State, name: &RoomName) -> (control::Confirm, Vec<No
         revision: state.store.wire_revision(),
         control: Some(state.policies.room_control(&state.cx, &state.rooms, name)),
     };
-    (confirm, edges_of(state, name))
+    (confirm, super::witnesses::serving(state, name))
 }
 
 /// The revision in the rooms' states that are sent now.

@@ -1,6 +1,6 @@
 //! The edges that may serve a room without the controller's knowledge.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use longspan_proto::{
     ids::{NodeId, RoomName},
@@ -9,6 +9,9 @@ use longspan_proto::{
 
 use super::edges_of;
 use crate::state::{State, resource::KnownNode};
+
+/// An edge has named its rooms this long after it has joined.
+const NAMING: Duration = Duration::from_secs(2);
 
 /// The known edges that the room's tenant and residency permit.
 fn admitting<'a>(state: &'a State, name: &'a RoomName) -> impl Iterator<Item = &'a KnownNode> {
@@ -24,6 +27,17 @@ fn admitting<'a>(state: &'a State, name: &'a RoomName) -> impl Iterator<Item = &
 
 fn is_out_of_contact(state: &State, known: &KnownNode) -> bool {
     !state.nodes.is_connected(&known.info.id) && state.nodes.is_away(&state.cx, known)
+}
+
+/// The edges that serve a room, and those that have only just returned and may be about to say so.
+pub(super) fn serving(state: &State, name: &RoomName) -> Vec<NodeId> {
+    let (cx, nodes) = (&state.cx, &state.nodes);
+    let is_returning = |id: &NodeId| {
+        nodes.get(id).is_some_and(|it| it.conn.is_some() && cx.now.time < it.joined + NAMING)
+            && (state.grace.is_running() || nodes.is_just_back(cx, id))
+    };
+    let returning = admitting(state, name).map(|it| &it.info.id).filter(|id| is_returning(id));
+    Vec::from_iter(BTreeSet::from_iter(returning.cloned().chain(edges_of(state, name))))
 }
 
 /// The edges that may not enforce a change although the room's edges have confirmed it, each with the reason. `relays`: for a
@@ -68,13 +82,13 @@ pub fn edges_in_doubt(
 /// The edges that may have events of a room that its journal lacks. `is_late`: its class has ended without a controller, so
 /// nobody knows which edges have served it.
 pub fn witnesses(state: &State, name: &RoomName, is_late: bool) -> Vec<NodeId> {
-    let is_unknown = |it: &&KnownNode| {
-        is_out_of_contact(state, it)
-            && (is_late || (state.grace.is_running() && it.down_ms.is_none()))
+    let is_unknown = |it: &&KnownNode| match is_late {
+        true => state.nodes.is_away(&state.cx, it),
+        false => state.grace.is_running() && it.down_ms.is_none() && is_out_of_contact(state, it),
     };
     let unknown = admitting(state, name)
         .filter(is_unknown)
         .map(|it| &it.info.id);
     let others = unknown.chain(state.nodes.unheard_edges(&state.cx, name));
-    others.cloned().chain(edges_of(state, name)).collect()
+    others.cloned().chain(serving(state, name)).collect()
 }
