@@ -13,6 +13,9 @@ use crate::{
     process::{self, Process},
 };
 
+/// What a backbone's keys begin with.
+const PREFIX: &str = "/longspan/v1/";
+
 /// The etcd programs to test with: `LONGSPAN_TEST_ETCD` (else the system's), and a second of
 /// another version in `LONGSPAN_TEST_ETCD_35`.
 pub fn programs() -> Vec<String> {
@@ -123,13 +126,21 @@ impl Etcd {
 
     /// The keys of a backbone; none while it does not respond.
     pub fn keys(&self) -> Vec<String> {
-        let mut command = Command::new("etcdctl");
-        command
-            .env("ETCDCTL_API", "3")
-            .args(["--endpoints", &self.client])
-            .args(["get", "--prefix", "/longspan/v1/", "--keys-only"]);
-        let (_, keys, _) = process::run(&mut command);
+        let (_, keys, _) =
+            process::run(&mut self.etcdctl(&["get", "--prefix", PREFIX, "--keys-only"]));
         let keys = keys.lines().filter(|line| !line.is_empty());
         keys.map(str::to_owned).collect()
+    }
+
+    /// Writes a key of a backbone, such as `members/edge-1`.
+    pub fn put(&self, key: &str, value: &str) {
+        process::stdout_of(&mut self.etcdctl(&["put", &format!("{PREFIX}{key}"), value]));
+    }
+
+    fn etcdctl(&self, args: &[&str]) -> Command {
+        let mut command = Command::new("etcdctl");
+        command.env("ETCDCTL_API", "3");
+        command.args(["--endpoints", &self.client]).args(args);
+        command
     }
 }

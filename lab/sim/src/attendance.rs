@@ -202,7 +202,10 @@ impl World {
                     ..EdgeSession::default()
                 };
                 hosted.journal.apply(now_ms, Change::Lost(lost));
-                hosted.lost.push((hosted.edges[&session], now_ms - EDGE_TIMEOUT.as_millis() as u64));
+                hosted.lost.push((
+                    hosted.edges[&session],
+                    now_ms - EDGE_TIMEOUT.as_millis() as u64,
+                ));
             }
         }
     }

@@ -1,6 +1,8 @@
 //! `longspan up` as a test sees it.
 
 use std::{
+    fs::{self, File},
+    io::Write,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::mpsc,
@@ -19,10 +21,8 @@ use super::command::{binary, longspan};
 /// `up` ends within this time of SIGTERM.
 const STOP_DEADLINE: Duration = Duration::from_secs(15);
 
-/// The data directory of a region's relay.
-fn relay_data(data: &TempDir, region: &str) -> PathBuf {
-    let nodes = data.path().join("nodes");
-    nodes.join(format!("{region}-relay-1")).join("data")
+fn node_data(data: &TempDir, node: &str) -> PathBuf {
+    data.path().join("nodes").join(node).join("data")
 }
 
 /// What the node with this admin URL can do without a controller.
@@ -69,13 +69,14 @@ impl Backbone {
         Backbone::start_in(std::mem::replace(&mut self.data, none), args, &[])
     }
 
-    /// Starts one whose relays in these regions have a file system of 4 MB each for their data. Nobody else sees them:
+    /// Starts one in which these nodes have a file system of 80 MB each for their data, of which a spool leaves 64 MB free.
+    /// Nobody else sees them:
     /// [`Backbone::disk`] leads there.
-    pub fn start_on_small_disks(args: &[&str], regions: &[&str]) -> Backbone {
+    pub fn start_on_small_disks(args: &[&str], nodes: &[&str]) -> Backbone {
         /// An empty file is a room log that nothing was written to. Where there is one, `up` leaves the folder.
         const MOUNT: &str = r#"
             while [ "$1" != -- ]; do
-              mkdir -p "$1" && mount -t tmpfs -o size=4m tmpfs "$1" && : >"$1/roomlog.redb" || exit
+              mkdir -p "$1" && mount -t tmpfs -o size=80m tmpfs "$1" && : >"$1/roomlog.redb" || exit
               shift
             done
             shift && exec "$@""#;
@@ -84,7 +85,7 @@ impl Backbone {
         command
             .args(["--user", "--map-root-user", "--mount"])
             .args(["sh", "-c", MOUNT, "sh"])
-            .args(regions.iter().map(|region| relay_data(&data, region)))
+            .args(nodes.iter().map(|node| node_data(&data, node)))
             .arg("--")
             .arg(binary());
         Backbone::start_by(command, data, args, &[])
@@ -99,11 +100,24 @@ impl Backbone {
         Backbone::start_by(command, data, args, &[])
     }
 
-    /// Where the test finds the data of a region's relay.
-    pub fn disk(&self, region: &str) -> PathBuf {
-        let folder = relay_data(&self.data, region);
+    /// Where the test finds a node's data.
+    pub fn disk(&self, node: &str) -> PathBuf {
+        let folder = node_data(&self.data, node);
         let root = PathBuf::from(format!("/proc/{}/root", self.process.id()));
         root.join(folder.strip_prefix("/").expect("an absolute path"))
+    }
+
+    /// Takes all the free space of a node's [small disk](Backbone::start_on_small_disks).
+    pub fn fill_disk(&self, node: &str) {
+        let filler = self.disk(node).join("filler");
+        let file = File::options().create(true).append(true).open(filler);
+        let mut file = file.expect("a file");
+        while file.write_all(&[1; 4_096]).is_ok() {}
+    }
+
+    /// Undoes [`Backbone::fill_disk`].
+    pub fn free_disk(&self, node: &str) {
+        fs::remove_file(self.disk(node).join("filler")).expect("removed");
     }
 
     /// Starts it in a data directory that may have been used before.
@@ -252,17 +266,15 @@ impl Backbone {
     /// The process id of a node.
     pub fn child(&self, node: &str) -> u32 {
         let parent = self.process.id().to_string();
-        let found = std::fs::read_dir("/proc")
-            .expect("/proc")
-            .filter_map(|entry| {
-                let pid: u32 = entry.ok()?.file_name().to_str()?.parse().ok()?;
-                let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-                // The second field, the name, is in brackets and may hold anything.
-                let (_, rest) = stat.rsplit_once(") ")?;
-                let ours = rest.split(' ').nth(1) == Some(&parent);
-                let command = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
-                (ours && command.contains(node)).then_some(pid)
-            });
+        let found = fs::read_dir("/proc").expect("/proc").filter_map(|entry| {
+            let pid: u32 = entry.ok()?.file_name().to_str()?.parse().ok()?;
+            let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+            // The second field, the name, is in brackets and may hold anything.
+            let (_, rest) = stat.rsplit_once(") ")?;
+            let ours = rest.split(' ').nth(1) == Some(&parent);
+            let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
+            (ours && command.contains(node)).then_some(pid)
+        });
         found
             .last()
             .unwrap_or_else(|| panic!("no process of {node}"))

@@ -1,9 +1,15 @@
 //! The product's RTMP client as a publisher, with errors as text.
 
-use std::{iter, path::PathBuf, sync::LazyLock, time::Duration};
+use std::{
+    iter,
+    path::PathBuf,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use longspan_rtmp::client::Connection;
+use parking_lot::Mutex;
 use tokio::{
     net::TcpStream,
     time::{Instant, sleep_until, timeout},
@@ -47,7 +53,8 @@ impl Publisher {
 
 /// Publishes [`Encoder::clip`] in real time and in a loop, until it is dropped or disconnected. Unlike ffmpeg it starts at once.
 pub struct Encoder {
-    _task: AbortOnDropHandle<Result<(), String>>,
+    task: AbortOnDropHandle<Result<(), String>>,
+    sent: Arc<Mutex<Vec<Tag>>>,
 }
 
 impl Encoder {
@@ -58,6 +65,11 @@ impl Encoder {
 
     /// Returns when the edge has accepted it.
     pub async fn start(url: &str) -> Result<Encoder, String> {
+        Encoder::start_at(url, 0).await
+    }
+
+    /// The same without the clip's first seconds. Each second begins with a key frame.
+    pub async fn start_at(url: &str, second: u32) -> Result<Encoder, String> {
         static TAGS: LazyLock<Vec<Tag>> = LazyLock::new(|| {
             let mut parser = Parser::default();
             parser.push(&std::fs::read(Encoder::clip()).expect("the clip"));
@@ -67,21 +79,45 @@ impl Encoder {
             tags
         });
         let mut publisher = Publisher::connect(url).await?;
+        let skipped_ms = second * 1_000;
+        let sent = Arc::new(Mutex::new(Vec::new()));
+        let pictures = sent.clone();
         let task = tokio::spawn(async move {
             let (started, mut offset) = (Instant::now(), 0);
             loop {
-                for tag in TAGS.iter() {
-                    let timestamp = offset + tag.timestamp;
+                for tag in TAGS
+                    .iter()
+                    .filter(|tag| tag.config || tag.timestamp >= skipped_ms)
+                {
+                    let timestamp = offset + tag.timestamp.saturating_sub(skipped_ms);
                     sleep_until(started + Duration::from_millis(timestamp.into())).await;
+                    if tag.is_picture() {
+                        let arrived = Instant::now().into_std();
+                        pictures.lock().push(Tag {
+                            arrived,
+                            ..tag.clone()
+                        });
+                    }
                     publisher
                         .send(tag.kind, timestamp, tag.body.clone())
                         .await?;
                 }
-                offset += TAGS[TAGS.len() - 1].timestamp + 1;
+                offset += TAGS[TAGS.len() - 1].timestamp - skipped_ms + 1;
             }
         });
         Ok(Encoder {
-            _task: AbortOnDropHandle::new(task),
+            task: AbortOnDropHandle::new(task),
+            sent,
         })
+    }
+
+    /// The video frames so far, with their timestamps in the clip. `arrived` is when each was sent.
+    pub fn pictures(&self) -> Vec<Tag> {
+        self.sent.lock().clone()
+    }
+
+    /// Whether the edge has closed the connection.
+    pub fn is_over(&self) -> bool {
+        self.task.is_finished()
     }
 }

@@ -2,3 +2,4 @@
 
 mod autonomy;
 mod bench;
+mod campaign;

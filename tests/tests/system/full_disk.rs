@@ -1,8 +1,6 @@
 //! The disks of relays are full, and have room again: rooms go on as soon as they can, with all that was acknowledged,
 //! and lessons notice nothing.
 
-use std::{fs::OpenOptions, io::Write, path::Path};
-
 use longspan_tests::{eventually, http};
 use serde_json::{Value, json};
 
@@ -13,15 +11,8 @@ use crate::kit::{
 };
 
 const REGIONS: [&str; 3] = ["hk", "sg", "jp-tokyo"];
+const RELAYS: [&str; 3] = ["hk-relay-1", "sg-relay-1", "jp-tokyo-relay-1"];
 const FULL: &str = "No space left on device";
-
-/// Takes all the room that there is.
-fn fill(disk: &Path) {
-    let mut file = OpenOptions::new();
-    let file = file.create(true).append(true).open(disk.join("filler"));
-    let mut file = file.expect("a file");
-    while file.write_all(&[1; 4_096]).is_ok() {}
-}
 
 /// A member who publishes, and what it hears of the room.
 struct Talker {
@@ -81,7 +72,7 @@ async fn leads(relay: &Region) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
-    let backbone = Backbone::start_on_small_disks(&["--regions", &REGIONS.join(",")], &REGIONS);
+    let backbone = Backbone::start_on_small_disks(&["--regions", &REGIONS.join(",")], &RELAYS);
     let relays = REGIONS.map(|name| backbone.region(name));
     let lesson = format!("{}/live/lesson/teacher.flv", relays[1].http);
     let mut viewer = Viewer::once_live(&lesson).await;
@@ -104,7 +95,7 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
         None
     })
     .await;
-    fill(&backbone.disk(REGIONS[leader]));
+    backbone.fill_disk(RELAYS[leader]);
     while ready(&relays[leader]).await.0 == 200 {
         assert_eq!(talker.publish(talker.n + 1).await, None);
     }
@@ -119,8 +110,8 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
     eventually("its group is not called healthy", is_reduced).await;
 
     // All are: whoever publishes hears why.
-    for region in REGIONS {
-        fill(&backbone.disk(region));
+    for relay in RELAYS {
+        backbone.fill_disk(relay);
     }
     let refused = loop {
         if let Some(refused) = talker.publish(talker.n + 1).await {
@@ -133,8 +124,8 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
     runs_on(&mut viewer, 3_300).await;
 
     // There is room again, and nobody does anything about it.
-    for region in REGIONS {
-        std::fs::remove_file(backbone.disk(region).join("filler")).expect("removed");
+    for relay in RELAYS {
+        backbone.free_disk(relay);
     }
     while talker.publish(talker.n + 1).await.is_some() {}
     for relay in &relays {

@@ -102,7 +102,10 @@ impl World {
                     visit.joined_ms.max(time.start)..span(visit).end.min(time.end)
                 }));
                 let all = Vec::from_iter(visits.iter().map(|(_, visit)| span(visit)));
-                let tolerance: u64 = visits.iter().map(|(edge, it)| self.precision(room, *edge, it)).sum();
+                let tolerance: u64 = visits
+                    .iter()
+                    .map(|(edge, it)| self.precision(room, *edge, it))
+                    .sum();
                 let listed = |visitors: &[Visitor]| {
                     visitors
                         .iter()
@@ -129,7 +132,8 @@ impl World {
     fn precision(&self, room: &RoomName, edge: usize, visit: &Visit) -> u64 {
         let near = visit.joined_ms..span(visit).end.saturating_add(LOST_VISIT_MS);
         let mut lost = self.records.journals[room].lost.iter();
-        match visit.has_crashed || lost.any(|(other, at_ms)| *other == edge && near.contains(at_ms)) {
+        match visit.has_crashed || lost.any(|(other, at_ms)| *other == edge && near.contains(at_ms))
+        {
             true => LOST_VISIT_MS,
             false => VISIT_MS,
         }

@@ -237,6 +237,6 @@ impl<'a> Running<'a> {
     }
 }
 
-fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap().as_millis() as u64
 }

@@ -37,10 +37,18 @@ pub struct Country {
 
 impl Country {
     pub async fn start(regions: &'static [&'static str]) -> Country {
+        Country::start_by(regions, Backbone::start).await
+    }
+
+    /// `start` gets the arguments of `up`.
+    pub async fn start_by(
+        regions: &'static [&'static str],
+        start: impl FnOnce(&[&str]) -> Backbone,
+    ) -> Country {
         Encoder::clip();
         let (started, etcd) = (Instant::now(), Etcd::start());
         let all = [&ABROAD, regions].concat().join(",");
-        let backbone = Backbone::start(&["--no-sample", "--regions", &all, "--etcd", &etcd.client]);
+        let backbone = start(&["--no-sample", "--regions", &all, "--etcd", &etcd.client]);
         backbone.await_snapshots().await;
         let country = Country {
             school: School::create(&Api::admin(&backbone), "north").await,

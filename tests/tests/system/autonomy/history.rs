@@ -1,69 +1,41 @@
 //! Compares what the controller has recorded with what the clients did.
 
-use std::{
-    ops::RangeInclusive,
-    time::{Duration, Instant},
-};
-
-use longspan_tests::{TIMEOUT, http, process};
+use longspan_tests::process;
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
-use super::{class::Held, country::Country};
+use super::{
+    class::Held,
+    comparison::{Comparison, TOLERANCE_MS},
+    country::Country,
+};
 use crate::{
     kit::rtmp::Encoder,
-    system::{
-        recording::{hashes, hashing, items, parse_hashes, text},
-        tenants::Api,
-    },
+    system::recording::{hashes, hashing, items, parse_hashes, text},
 };
-
-/// Each comparison makes several requests for each class.
-const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// By how much a node may date something differently than its client.
-const TOLERANCE_MS: u64 = 5_000;
 
 /// A class and its recording end at most this long after all have left.
 const EMPTY_MS: u64 = 70_000;
 
 /// All that differs once the history has caught up, or after the timeout. A class's own usage takes half a minute.
-pub async fn mismatches(
-    country: &Country,
-    all: &[Held<'_>],
+pub async fn mismatches<'a>(
+    country: &'a Country,
+    all: &[Held<'a>],
     with_class_usage: bool,
 ) -> Vec<String> {
-    let started = Instant::now();
-    loop {
-        let mut comparison = Comparison {
-            country,
-            with_class_usage,
-            subject: "",
-            mismatches: Vec::new(),
-        };
-        comparison.everything(all).await;
-        if comparison.mismatches.is_empty() || started.elapsed() > TIMEOUT {
-            comparison.recorded_video(all).await;
-            return comparison.mismatches;
-        }
-        sleep(COMPARE_INTERVAL).await;
-    }
-}
-
-struct Comparison<'a> {
-    country: &'a Country,
-    with_class_usage: bool,
-    subject: &'a str,
-    mismatches: Vec<String>,
+    let everything =
+        async |comparison: &mut Comparison<'a>| comparison.everything(all, with_class_usage).await;
+    let mut comparison = Comparison::once_equal(country, everything).await;
+    comparison.recorded_video(all).await;
+    comparison.mismatches
 }
 
 impl<'a> Comparison<'a> {
-    async fn everything(&mut self, all: &[Held<'a>]) {
+    async fn everything(&mut self, all: &[Held<'a>], with_class_usage: bool) {
         let audit = self.get("/audit?tenant=north&limit=1000").await;
         let rooms = self.get("/usage?tenant=north&from_ms=0&by=room").await;
         for held in all {
             self.subject = &held.class.room;
-            self.class(held).await;
+            self.class(held, with_class_usage).await;
             self.recording(held).await;
             self.messages(held).await;
             self.webhooks(held);
@@ -102,7 +74,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    async fn class(&mut self, held: &Held<'_>) {
+    async fn class(&mut self, held: &Held<'_>, with_usage: bool) {
         let Some(class) = self.only("classes").await else {
             return;
         };
@@ -138,7 +110,7 @@ impl<'a> Comparison<'a> {
             json!(items(&details["recordings"]).len()),
             json!(1),
         );
-        if self.with_class_usage {
+        if with_usage {
             self.usage("the class's bytes", held, &details["usage"]);
         }
     }
@@ -269,17 +241,6 @@ impl<'a> Comparison<'a> {
         page[list].get(0).cloned()
     }
 
-    async fn get(&mut self, path: &str) -> Value {
-        let Api { base, token } = Api::admin(&self.country.backbone);
-        let answer = http::get_as(&format!("{base}/api/v1{path}"), Some(&token))
-            .await
-            .unwrap();
-        if answer.status != 200 {
-            self.add(format!("{path}: {}", answer.text()));
-        }
-        answer.json()
-    }
-
     /// It is dated to when it happened, not to when the controller learned of it.
     fn period(&mut self, what: &str, held: &Held<'_>, start: &Value, end: &Value) {
         let (outer, inner) = (&held.outer_ms, &held.inner_ms);
@@ -298,33 +259,6 @@ impl<'a> Comparison<'a> {
             end,
             inner.end - TOLERANCE_MS..=outer.end + late,
         );
-    }
-
-    fn between(&mut self, what: &str, found: &Value, expected: RangeInclusive<u64>) {
-        if !found.as_u64().is_some_and(|it| expected.contains(&it)) {
-            self.add(format!("{what}: {found} instead of {expected:?}"));
-        }
-    }
-
-    fn fields(&mut self, what: &str, found: &Value, expected: Value) {
-        for (name, value) in expected.as_object().unwrap() {
-            self.equal(
-                &format!("{what}: {name}"),
-                found[name].clone(),
-                value.clone(),
-            );
-        }
-    }
-
-    fn equal(&mut self, what: &str, found: Value, expected: Value) {
-        if found != expected {
-            self.add(format!("{what}: {found} instead of {expected}"));
-        }
-    }
-
-    fn add(&mut self, mismatch: String) {
-        self.mismatches
-            .push(format!("{}: {mismatch}", self.subject));
     }
 }
 

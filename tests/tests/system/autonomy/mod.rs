@@ -1,6 +1,7 @@
 //! A school day in a country that is cut off from the controller. `dev/soak autonomy` runs it at full length.
 
 mod class;
+pub mod comparison;
 mod country;
 mod history;
 
@@ -10,9 +11,9 @@ use futures_util::{FutureExt, future::join_all};
 use longspan_tests::eventually;
 use tokio::time::sleep;
 
-pub use class::Class;
 use class::Held;
-use country::Country;
+pub use class::{Class, now_ms};
+pub use country::Country;
 
 use crate::kit::flv::assert_intact;
 
@@ -106,7 +107,7 @@ async fn hold_while_the_border_opens<'a>(country: &Country, class: &'a Class) ->
 }
 
 /// Returns a panic as an error, so that one failure does not hide the others.
-async fn attempt<T>(what: &str, steps: impl Future<Output = T>) -> Result<T, String> {
+pub async fn attempt<T>(what: &str, steps: impl Future<Output = T>) -> Result<T, String> {
     let result = AssertUnwindSafe(steps).catch_unwind().await;
     result.map_err(|panic| {
         let message = panic.downcast_ref::<String>();

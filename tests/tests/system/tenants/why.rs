@@ -1,6 +1,6 @@
 //! `longspan room why` after real faults, and what else comes of the nodes' records.
 
-use std::{io::Write, time::Duration};
+use std::time::Duration;
 
 use axum::{Router, http::HeaderMap, routing::post};
 use bytes::Bytes;
@@ -233,11 +233,9 @@ mod soak {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_full_disk_loses_records_says_so_and_disturbs_no_class() {
         let backbone =
-            Backbone::start_on_small_disks(&["--no-sample", "--regions", "hk,sg"], &["sg"]);
-        let (from_ms, filler) = (unix_ms(), backbone.disk("sg").join("filler"));
-        let mut file = std::fs::File::create(&filler).unwrap();
-        while file.write_all(&[1; 4_096]).is_ok() {}
-        drop(file);
+            Backbone::start_on_small_disks(&["--no-sample", "--regions", "hk,sg"], &["sg-relay-1"]);
+        let from_ms = unix_ms();
+        backbone.fill_disk("sg-relay-1");
         let lesson = Lesson::begin(backbone).await;
         let says = |text: &'static str| {
             move |why: &Value| {
@@ -257,7 +255,7 @@ mod soak {
         let lost = http::metric(&metrics.text(), "longspan_records_lost_total", &[]);
         assert!(lost > Some(0.0), "{lost:?}");
         lesson.plays().await;
-        std::fs::remove_file(filler).unwrap();
+        lesson.backbone.free_disk("sg-relay-1");
         lesson.why(from_ms, says("lost its records")).await;
         assert!(!lesson.anna.is_over());
     }

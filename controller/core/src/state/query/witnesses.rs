@@ -33,11 +33,17 @@ fn is_out_of_contact(state: &State, known: &KnownNode) -> bool {
 pub(super) fn serving(state: &State, name: &RoomName) -> Vec<NodeId> {
     let (cx, nodes) = (&state.cx, &state.nodes);
     let is_returning = |id: &NodeId| {
-        nodes.get(id).is_some_and(|it| it.conn.is_some() && cx.now.time < it.joined + NAMING)
+        nodes
+            .get(id)
+            .is_some_and(|it| it.conn.is_some() && cx.now.time < it.joined + NAMING)
             && (state.grace.is_running() || nodes.is_just_back(cx, id))
     };
-    let returning = admitting(state, name).map(|it| &it.info.id).filter(|id| is_returning(id));
-    Vec::from_iter(BTreeSet::from_iter(returning.cloned().chain(edges_of(state, name))))
+    let returning = admitting(state, name)
+        .map(|it| &it.info.id)
+        .filter(|id| is_returning(id));
+    Vec::from_iter(BTreeSet::from_iter(
+        returning.cloned().chain(edges_of(state, name)),
+    ))
 }
 
 /// The edges that may not enforce a change although the room's edges have confirmed it, each with the reason. `relays`: for a
