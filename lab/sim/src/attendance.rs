@@ -269,7 +269,12 @@ impl World {
             else {
                 continue;
             };
-            let witnesses = Witnesses::of(state, room, now_ms.saturating_sub(ended_ms));
+            let witnesses = Witnesses::of(
+                state,
+                room,
+                &register.edges(),
+                now_ms.saturating_sub(ended_ms),
+            );
             let (new, visitors) = register.finish(&witnesses).expect("it has ended");
             if !self.records.classes.contains_key(&key) {
                 self.log(format_args!("class {key:?}: {new:?}"));

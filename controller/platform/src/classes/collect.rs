@@ -195,10 +195,18 @@ impl Classes {
         }))
     }
 
-    /// What is known of the edges of a class that has ended at this time.
-    pub(super) async fn witnesses(&self, class: &Class, ended_ms: u64) -> Result<Witnesses, Error> {
-        let (room, age_ms) = (class.name(), unix_ms().saturating_sub(ended_ms));
-        let known = move |state: &State| Witnesses::of(state, &room, age_ms);
+    /// What is known of the edges of a class.
+    pub(super) async fn witnesses(
+        &self,
+        class: &Class,
+        register: &Register,
+    ) -> Result<Witnesses, Error> {
+        let age_ms = register
+            .end
+            .as_ref()
+            .map_or(0, |end| unix_ms().saturating_sub(end.at_ms));
+        let (room, edges) = (class.name(), register.edges());
+        let known = move |state: &State| Witnesses::of(state, &room, &edges, age_ms);
         self.cx.backbone.inspect(known).await
     }
 
@@ -210,11 +218,8 @@ impl Classes {
         register: Register,
     ) -> Result<(), Error> {
         let (id, mut lists) = (class_id(&class.name(), class.started_ms), Vec::new());
-        let (ended_ms, is_amended) = (
-            register.end.as_ref().map_or(0, |end| end.at_ms),
-            register.is_amended,
-        );
-        let (witnesses, is_new) = (self.witnesses(&class, ended_ms).await?, class.end.is_none());
+        let (is_new, is_amended) = (class.end.is_none(), register.is_amended);
+        let witnesses = self.witnesses(&class, &register).await?;
         if let Some((mut end, visitors)) = register.finish(&witnesses) {
             if is_new {
                 let (confirmed, own) = self

@@ -55,7 +55,7 @@ impl Services {
                     (self.classes.register(&self.logs, &class).await?, unix_ms());
                 let missing = match end {
                     Some(end) => end.unreported.clone(),
-                    None => register.absent(&self.classes.witnesses(&class, now_ms).await?),
+                    None => register.absent(&self.classes.witnesses(&class, &register).await?),
                 };
                 (register.visitors(now_ms), missing)
             }

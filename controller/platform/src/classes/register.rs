@@ -95,11 +95,11 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// As of now, for a class that has ended this long ago.
-    pub fn of(state: &State, room: &RoomName, age_ms: u64) -> Witnesses {
+    /// As of now, for a class that has these [`edges`](Register::edges), and has ended this long ago.
+    pub fn of(state: &State, room: &RoomName, edges: &[String], age_ms: u64) -> Witnesses {
         Witnesses {
             presence: query::presence(state),
-            others: query::witnesses(state, room, age_ms > 2 * LATE_MS),
+            others: query::witnesses(state, room, edges, age_ms > 2 * LATE_MS),
             handed_over: query::handed_over(state),
             asks_all: query::backbone_version(state) >= CURRENT,
         }
@@ -138,6 +138,11 @@ impl Register {
                     .get(&event.identity)
                     .is_some_and(|it| it.1.is_some()),
             }
+    }
+
+    /// The edges in its events.
+    pub fn edges(&self) -> Vec<String> {
+        self.edges.keys().cloned().collect()
     }
 
     /// Whether it consists only of the late visits of an earlier class, and so is no class.

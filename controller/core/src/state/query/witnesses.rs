@@ -62,7 +62,6 @@ pub fn edges_in_doubt(
     let known = state.nodes.membership().known().map(|(_, known)| known);
     let behind = BTreeSet::from_iter(known.filter(lacks_it).map(|it| &it.info.country));
     let created_ms = state.policies.control(name).map_or(0, |it| it.created_ms);
-    let serving = edges_of(state, name);
     let doubt = |edge: &KnownNode| {
         let is_away = is_out_of_contact(state, edge);
         if is_away && relays.is_some() {
@@ -72,7 +71,8 @@ pub fn edges_in_doubt(
             && state.nodes.had_users(&state.cx, name, &edge.info.id)
         {
             Some("it is out of contact, and may still have users of this class")
-        } else if behind.contains(&edge.info.country) && !serving.contains(&edge.info.id) {
+        } else if behind.contains(&edge.info.country) {
+            // Also one that has confirmed: it forgets the room when the last user has left.
             Some(
                 "a relay of its country has not confirmed the change, so it may admit users meanwhile",
             )
@@ -85,12 +85,32 @@ pub fn edges_in_doubt(
     doubts.collect()
 }
 
-/// The edges that may have events of a room that its journal lacks. `is_late`: its class has ended without a controller, so
-/// nobody knows which edges have served it.
-pub fn witnesses(state: &State, name: &RoomName, is_late: bool) -> Vec<NodeId> {
-    let is_unknown = |it: &&KnownNode| match is_late {
-        true => state.nodes.is_away(&state.cx, it),
-        false => state.grace.is_running() && it.down_ms.is_none() && is_out_of_contact(state, it),
+/// The edges that may have events of a room that its journal lacks. `reported`: those in the events of its class, with whom others
+/// of their countries may have held it behind a closed border. `is_late`: it has ended without a controller, so any edge may have.
+pub fn witnesses(
+    state: &State,
+    name: &RoomName,
+    reported: &[String],
+    is_late: bool,
+) -> Vec<NodeId> {
+    let (cx, nodes) = (&state.cx, &state.nodes);
+    let known = nodes
+        .membership()
+        .known()
+        .filter(|(id, _)| reported.iter().any(|it| **it == ***id));
+    let countries = BTreeSet::from_iter(known.map(|(_, it)| &it.info.country));
+    // One that is silent beside a working relay has failed.
+    let is_cut_off = |it: &KnownNode| {
+        nodes.is_connected(&it.info.id)
+            || nodes
+                .relays_in(&it.info.region)
+                .all(|relay| relay.conn.is_none())
+    };
+    let is_unknown = |it: &&KnownNode| {
+        nodes.is_away(cx, it)
+            && (is_late
+                || (state.grace.is_running() && it.down_ms.is_none())
+                || (countries.contains(&it.info.country) && is_cut_off(it)))
     };
     let unknown = admitting(state, name)
         .filter(is_unknown)
