@@ -489,6 +489,12 @@ impl World {
         if !self.store_cut {
             self.engine.expire(now.time);
         }
+        self.fire_timers();
+    }
+
+    /// Lets the controllers do what is due, without ending leases.
+    fn fire_timers(&mut self) {
+        let now = self.now();
         for controller in &mut self.controllers {
             let mut timeouts = 0;
             while controller
@@ -547,7 +553,7 @@ impl World {
         let record = record.map(|(actor, what)| serde_json::json!({"actor": actor, "what": what}));
         self.controllers[index].audit.extend(record);
         self.settle();
-        self.advance(Duration::ZERO);
+        self.fire_timers();
         Ok(())
     }
 
