@@ -124,9 +124,13 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
     runs_on(&mut viewer, 3_300).await;
 
     // There is room again, and nobody does anything about it.
-    for relay in RELAYS {
-        backbone.free_disk(relay);
+    let mut has_failed = Vec::new();
+    for (relay, name) in relays.iter().zip(RELAYS) {
+        // The last one may still have space in its file, and writes no more without a majority.
+        has_failed.push(ready(relay).await.1.contains(FULL));
+        backbone.free_disk(name);
     }
+    assert!(has_failed.iter().filter(|it| **it).count() >= 2);
     while talker.publish(talker.n + 1).await.is_some() {}
     for relay in &relays {
         eventually("it is ready again", async || ready(relay).await.0 == 200).await;
@@ -141,12 +145,12 @@ async fn rooms_leave_a_full_disk_and_come_back_when_there_is_room() {
         "{:?}",
         talker.heard
     );
-    for (relay, region) in relays.iter().zip(REGIONS) {
+    for (relay, has_failed) in relays.iter().zip(has_failed) {
         let log = backbone.data().join("nodes").join(&relay.relay);
         let log = std::fs::read_to_string(log.join("log.txt")).expect("its log");
         let lines = log
             .lines()
             .filter(|line| line.contains("cannot write the room log"));
-        assert_eq!(lines.count(), 1, "{region}: {log}");
+        assert_eq!(lines.count(), usize::from(has_failed), "{log}");
     }
 }

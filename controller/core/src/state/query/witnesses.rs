@@ -53,10 +53,13 @@ pub fn edges_in_doubt(
     name: &RoomName,
     relays: Option<&[NodeId]>,
 ) -> Vec<(NodeId, &'static str)> {
+    // No edge admits by a snapshot while a loss of the store is not accepted.
+    let has_snapshots =
+        !state.cx.limits.snapshot_max_age.is_zero() && !state.store.store_state().is_unaccepted;
     let lacks_it = |it: &&KnownNode| {
         it.info.role == Role::Relay
             && it.down_ms.is_none()
-            && !state.cx.limits.snapshot_max_age.is_zero()
+            && has_snapshots
             && relays.is_some_and(|relays| !relays.contains(&it.info.id))
     };
     let known = state.nodes.membership().known().map(|(_, known)| known);
