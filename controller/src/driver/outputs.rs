@@ -67,9 +67,11 @@ impl Term<'_> {
 
     pub(super) fn push(&mut self, conn: Conn, push: impl FnOnce(&pushes::Sender) -> bool) {
         let session = self.sessions.get(&conn);
-        if session.is_some_and(|session| !push(&session.pushes)) {
-            let limit = self.driver.limits.session_queue;
-            self.close(conn, SessionEnd::Slow(limit));
+        if let Some(session) = session.filter(|session| !push(&session.pushes)) {
+            match session.pushes.is_closed() {
+                true => drop(self.sessions.remove(&conn)),
+                false => self.close(conn, SessionEnd::Slow(self.driver.limits.session_queue)),
+            }
             self.input(Input::Disconnected(conn));
         }
     }

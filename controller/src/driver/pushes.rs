@@ -89,12 +89,17 @@ impl Sender {
         directories.held = directories.told.as_ref().and_then(|it| find(it.digest));
     }
 
-    /// Returns false if the queue is full.
+    /// Whether the session has ended, which the loop may not have heard yet.
+    pub fn is_closed(&self) -> bool {
+        self.queue.is_closed()
+    }
+
+    /// Returns false if the queue is full or closed.
     pub fn push(&self, message: ToNode) -> bool {
         self.queue.try_send(Some(Box::new(message))).is_ok()
     }
 
-    /// Returns false if the queue is full. A directory that waits is replaced at its place, so messages
+    /// Returns false if the queue is full or closed. A directory that waits is replaced at its place, so messages
     /// behind it find the nodes that they name. A route table that names a node which is gone since is
     /// refused and sent again.
     pub fn push_directory(&self, directory: Arc<Snapshot>) -> bool {
