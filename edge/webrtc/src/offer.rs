@@ -1,6 +1,9 @@
 //! What a client offers to send or to take (SDP, RFC 8866), and what this edge answers.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use longspan_media::Player;
 use str0m::{
@@ -212,7 +215,23 @@ pub(super) fn parse(offer: &str) -> Result<SdpOffer, OfferError> {
         return Err(OfferError::TooLarge);
     }
     check_sections(offer, MAX_SECTIONS)?;
-    SdpOffer::from_sdp_string(offer).map_err(invalid)
+    parse_checked(offer)
+}
+
+/// Leaves out the streams of FlexFEC (RFC 5956 §4.3), which the edge never accepts. str0m would take one for the section's
+/// video, and name it in its feedback. The client then sends no key frames, or lowers its bitrate until the video stops.
+pub(super) fn parse_checked(offer: &str) -> Result<SdpOffer, OfferError> {
+    let groups = offer
+        .lines()
+        .filter_map(|line| line.strip_prefix("a=ssrc-group:FEC-FR "));
+    let repairs = BTreeSet::from_iter(groups.filter_map(|it| it.split_whitespace().nth(1)));
+    let is_kept = |line: &&str| {
+        let stream = line.strip_prefix("a=ssrc:");
+        let ssrc = stream.and_then(|it| it.split_whitespace().next());
+        ssrc.is_none_or(|ssrc| !repairs.contains(ssrc))
+    };
+    let kept = String::from_iter(offer.split_inclusive('\n').filter(is_kept));
+    SdpOffer::from_sdp_string(&kept).map_err(invalid)
 }
 
 /// Checks the size of a peer's offer or answer.
@@ -445,23 +464,30 @@ mod tests {
     }
 
     fn accepted(offer: &str) -> Result<Answer, OfferError> {
+        connection(offer, Direction::Out).map(|(_, answer)| answer)
+    }
+
+    fn connection(offer: &str, direction: Direction) -> Result<(Rtc, Answer), OfferError> {
         str0m::crypto::from_feature_flags().install_process_default();
         let credentials = IceCreds {
             ufrag: "abcd".to_owned(),
             pass: "0123456789012345678901".to_owned(),
         };
         let candidate = Candidate::host("192.0.2.1:8189".parse().unwrap(), "udp").unwrap();
-        accept(
-            offer,
-            Direction::Out,
-            credentials,
-            &[candidate],
-            Instant::now(),
-        )
-        .map(|(_, answer)| answer)
+        accept(offer, direction, credentials, &[candidate], Instant::now())
     }
 
     const H264: &str = "level-asymmetry-allowed=1;packetization-mode=1;profile-level-id=";
+
+    #[test]
+    fn a_stream_of_flexfec_is_not_taken_for_the_video() {
+        let streams = "a=sendonly\r\na=ssrc-group:FID 1 2\r\na=ssrc-group:FEC-FR 1 3\r\n\
+                       a=ssrc:1 cname:a\r\na=ssrc:2 cname:a\r\na=ssrc:3 cname:a\r\n";
+        let offer = offer(&[("VP8", "")]).replacen("a=recvonly\r\n", streams, 1);
+        let (mut rtc, _) = connection(&offer, Direction::In).unwrap();
+        let is_expected = |ssrc: u32| rtc.direct_api().stream_rx(&ssrc.into()).is_some();
+        assert_eq!([1, 3].map(is_expected), [true, false]);
+    }
 
     #[test]
     fn the_profiles_that_browsers_offer() {

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use longspan_rooms::Permit;
 use longspan_streams::{publish::End, subscribe::Selection};
 use parking_lot::Mutex;
-use str0m::change::{SdpAnswer, SdpOffer};
+use str0m::change::SdpAnswer;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -110,7 +110,7 @@ impl Peer {
 
     /// Answers an offer of the client.
     pub async fn answer(&self, offer: &str) -> Result<String, ChangeError> {
-        let offer = SdpOffer::from_sdp_string(offer::check_peer(offer)?).map_err(offer::invalid)?;
+        let offer = offer::parse_checked(offer::check_peer(offer)?)?;
         let answered =
             (self.connection).ask(|session, now, outbox| session.negotiate(offer, now, outbox));
         let (answer, _) = answered.await.ok_or(ChangeError::Unknown)??;
