@@ -13,13 +13,18 @@ use crate::{
     sources::Media,
 };
 
-/// When a room was last ended, an identity removed and a stream stopped, by the controller's clock. A session ends
-/// when one of them advances, so clocks need not agree.
+/// How far an edge's clock may be ahead of the one that has dated an end or a stop, in ms.
+const SKEW_MS: u64 = 2_000;
+
+/// When a room was last ended, an identity removed and a stream stopped, as an edge knew it at one time. A session ends when
+/// one of them advances, unless it began after that end or stop had lapsed: it then belongs to a later class.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Marks {
-    ended_ms: u64,
+    known_ms: u64,
+    /// The time of each, and until when it refuses sessions.
+    end: (u64, u64),
+    stop: (u64, u64),
     removed_ms: u64,
-    stopped_ms: u64,
 }
 
 /// What a user may publish.
@@ -35,25 +40,34 @@ pub struct Rights {
 
 impl Marks {
     /// Those that concern an identity, and the stream that it publishes.
-    pub fn new(control: &RoomControl, identity: &str, published: Option<&Stream>) -> Marks {
+    pub fn new(
+        control: &RoomControl,
+        identity: &str,
+        published: Option<&Stream>,
+        now_ms: u64,
+    ) -> Marks {
         let stop = control
             .stopped
             .iter()
             .find(|it| published.is_some_and(|own| **own == *it.stream));
         Marks {
-            ended_ms: control.ended_ms,
+            known_ms: now_ms,
+            end: (control.ended_ms, control.closed_until_ms),
             removed_ms: restriction(control, identity).map_or(0, |it| it.removed_ms),
-            stopped_ms: stop.map_or(0, |it| it.stopped_ms),
+            stop: stop.map_or((0, 0), |it| (it.stopped_ms, it.until_ms)),
         }
     }
 
     /// Why a session that began at these marks has ended by `now`.
     pub fn check(self, now: Marks) -> Result<(), Denied> {
-        if now.ended_ms > self.ended_ms {
+        let applies = |(before_ms, _), (at_ms, until_ms): (u64, u64)| {
+            at_ms > before_ms && self.known_ms < until_ms.max(at_ms.saturating_add(SKEW_MS))
+        };
+        if applies(self.end, now.end) {
             Err(Denied::RoomEnded)
         } else if now.removed_ms > self.removed_ms {
             Err(Denied::Removed)
-        } else if now.stopped_ms > self.stopped_ms {
+        } else if applies(self.stop, now.stop) {
             Err(Denied::StreamStopped)
         } else {
             Ok(())
@@ -249,9 +263,26 @@ mod tests {
     }
 
     #[test]
+    fn an_end_that_an_edge_learns_late_spares_the_next_class() {
+        let check = |began_ms, closed_until_ms| {
+            let ended = RoomControl {
+                ended_ms: 10_000,
+                closed_until_ms,
+                ..RoomControl::default()
+            };
+            let began = Marks::new(&RoomControl::default(), "anna", None, began_ms);
+            began.check(Marks::new(&ended, "anna", None, 60_000))
+        };
+        assert_eq!(check(9_999 + SKEW_MS, 0), Err(Denied::RoomEnded));
+        assert_eq!(check(10_000 + SKEW_MS, 0), Ok(()));
+        assert_eq!(check(29_999, 30_000), Err(Denied::RoomEnded));
+        assert_eq!(check(30_000, 30_000), Ok(()));
+    }
+
+    #[test]
     fn a_session_ends_by_a_change_that_has_expired_before_its_edge_learns_of_it() {
         let stream: Stream = "teacher".parse().unwrap();
-        let marks = |control: &RoomControl| Marks::new(control, "anna", Some(&stream));
+        let marks = |control: &RoomControl| Marks::new(control, "anna", Some(&stream), 0);
         let before = RoomControl {
             ended_ms: 1,
             ..RoomControl::default()

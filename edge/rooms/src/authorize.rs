@@ -310,7 +310,7 @@ impl Rooms {
             true => control::check_identity(control, access, now_ms)?,
             false => control::check(control, access, published.as_ref(), now_ms)?,
         }
-        permit.marks = sent.map(|it| Marks::new(it, &access.identity, published.as_ref()));
+        permit.marks = sent.map(|it| Marks::new(it, &access.identity, published.as_ref(), now_ms));
         if let Some(room) = permit.room.as_ref().filter(|_| attends) {
             let session = Session {
                 protocol: permit.protocol.name,

@@ -211,7 +211,7 @@ impl Permit {
                 return Some(denied);
             }
             if let Some(control) = current.as_ref().and_then(|it| it.control.as_ref()) {
-                let marks = Marks::new(control, &self.access.identity, self.published());
+                let marks = Marks::new(control, &self.access.identity, self.published(), unix_ms());
                 let checked = control::check(control, &self.access, self.published(), unix_ms());
                 if let Err(denied) = checked.and(began.get_or_insert(marks).check(marks)) {
                     return Some(denied);

@@ -171,7 +171,7 @@ impl Participant {
     /// Whether the room was ended or the identity removed since it joined.
     fn check(&self, identity: &str, control: &RoomControl) -> Result<(), Denied> {
         match self.marks.filter(|_| !self.is_guest) {
-            Some(marks) => marks.check(Marks::new(control, identity, None)),
+            Some(marks) => marks.check(Marks::new(control, identity, None, self.joined_ms)),
             None => Ok(()),
         }
     }
@@ -185,7 +185,7 @@ impl Participant {
     ) -> Option<Change> {
         self.marks = self
             .marks
-            .or_else(|| Some(Marks::new(control?, identity, None)));
+            .or_else(|| Some(Marks::new(control?, identity, None, self.joined_ms)));
         let is_idle = self.sessions.is_empty();
         let reason = match control.map_or(Ok(()), |it| self.check(identity, it)) {
             Err(denied) => denied.slug(),
@@ -339,7 +339,7 @@ impl Roster {
                 is_counted,
                 rank: None,
                 joined_ms: now_ms,
-                marks: control.map(|it| Marks::new(it, identity, None)),
+                marks: control.map(|it| Marks::new(it, identity, None, now_ms)),
                 sessions: Vec::new(),
                 listed: None,
                 before,

@@ -97,7 +97,7 @@ impl World {
             &self.records.users[at],
             state.control.clone().unwrap_or_default(),
         );
-        let marks = Marks::new(&control, &user.identity, published.as_ref());
+        let marks = Marks::new(&control, &user.identity, published.as_ref(), now.unix_ms);
         let check = |access| control::check(&control, access, published.as_ref(), now.unix_ms);
         if let Some(session) = &user.session {
             if check(&session.access)

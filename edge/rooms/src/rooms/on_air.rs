@@ -43,7 +43,7 @@ impl OnAir {
             at_ms: started_ms,
         };
         rooms.notify(&room, started);
-        let marks = room.with_control(|it| Marks::new(it, identity, Some(&stream)));
+        let marks = room.with_control(|it| Marks::new(it, identity, Some(&stream), started_ms));
         let published = Arc::new(Mutex::new(Published {
             stream,
             identity: identity.clone(),
@@ -80,7 +80,7 @@ impl Drop for OnAir {
         let Published {
             stream, identity, ..
         } = self.published.lock().clone();
-        let marks = |it: &_| Marks::new(it, &identity, Some(&stream));
+        let marks = |it: &_| Marks::new(it, &identity, Some(&stream), unix_ms());
         let denied = self.marks.check(self.room.with_control(marks)).err();
         let ended = Change::StreamEnded {
             stream,
