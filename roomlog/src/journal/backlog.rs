@@ -11,7 +11,7 @@ use longspan_proto::{
     ids::SessionId,
 };
 
-use super::{EDGE_TIMEOUT, Journal, Subject, event_cost, session_id, subject};
+use super::{EDGE_TIMEOUT, Journal, LOST, Subject, event_cost, session_id, subject};
 
 /// No class ends before its room has been empty for this long, in ms.
 const BREAK_MS: u64 = 20_000;
@@ -156,7 +156,7 @@ impl Journal {
                 if let Some(session) = self.sessions.get_mut(&id) {
                     session.is_lost &= session.present > 0;
                 }
-                self.leave_all(now_ms, |of| of == id, event.at_ms, "edge_lost");
+                self.leave_all(now_ms, |of| of == id, event.at_ms, LOST);
                 continue;
             }
             // An edge that was lost later still has its participants here.

@@ -144,6 +144,8 @@ impl Journal {
         }
         attendee.joined_ms = attendee.joined_ms.max(erasure.before_ms);
         (attendee.first_joined_ms, attendee.joins) = (attendee.joined_ms, 1);
+        attendee.since_ms.clear();
+        attendee.stays.clear();
         match is_present {
             true => (attendee.left_ms, attendee.total_ms) = (0, 0),
             false => attendee.total_ms = attendee.left_ms.saturating_sub(attendee.joined_ms),

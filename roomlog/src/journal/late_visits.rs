@@ -109,6 +109,9 @@ impl Journal {
         for session in &before.sessions {
             self.begin(now_ms, session_id(session), join_at(latest_ms));
         }
+        self.attendees
+            .entry(subject.clone())
+            .and_modify(|it| it.since_ms = before.since_ms);
     }
 }
 

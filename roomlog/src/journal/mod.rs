@@ -10,6 +10,7 @@ mod erasure;
 mod late_visits;
 mod queue;
 mod reporter;
+mod stays;
 #[cfg(test)]
 mod tests;
 
@@ -50,6 +51,9 @@ const MAX_ATTENDEES: usize = 30_000;
 const MAX_SESSIONS: usize = 1_024;
 /// The memory of an event, attendee or session without its text.
 const FIXED_COST: usize = 200;
+
+/// The reason of a leave whose time is estimated.
+const LOST: &str = "edge_lost";
 
 /// A stream's name, or an identity; the other is empty.
 type Subject = (String, String);
@@ -214,6 +218,7 @@ impl Journal {
     fn begin(&mut self, now_ms: u64, id: SessionId, mut event: RoomEvent) {
         let (subject, ended_ms) = (subject(&event), std::mem::take(&mut event.ended_ms));
         let spares_later = std::mem::take(&mut event.spares_later);
+        event.stays.clear();
         if event.at_ms < self.erased_ms {
             return;
         }
@@ -238,6 +243,7 @@ impl Journal {
             session.present += 1;
             event.edge.clone_from(&session.edge);
         }
+        stays::begin(&mut attendee, event.at_ms);
         attendee.sessions.push(id.0.to_vec().into());
         attendee.identity.clone_from(&event.identity);
         if attendee.sessions.len() == 1 {
@@ -316,6 +322,7 @@ impl Journal {
         let Some(position) = attendee.sessions.iter().position(|it| **it == id.0) else {
             return;
         };
+        stays::end(attendee, position, at_ms, reason == LOST);
         attendee.sessions.remove(position);
         session.present = session.present.saturating_sub(1);
         attendee.left_ms = attendee.left_ms.max(attendee.joined_ms).max(at_ms);
@@ -330,6 +337,7 @@ impl Journal {
                 livekit: attendee.livekit.clone(),
                 edge: session.edge.clone(),
                 reason: reason.to_owned(),
+                stays: stays::take(attendee),
                 ..RoomEvent::default()
             };
             self.push(now_ms, event);
@@ -366,7 +374,7 @@ impl Journal {
             let heard_ms = now_ms.saturating_sub(EDGE_TIMEOUT.as_millis() as u64);
             match session.can_wait || self.backlog.is_open() {
                 true => self.defer_loss(now_ms, id, heard_ms, 0),
-                false => self.leave_all(now_ms, |it| it == id, heard_ms, "edge_lost"),
+                false => self.leave_all(now_ms, |it| it == id, heard_ms, LOST),
             }
         }
     }

@@ -11,6 +11,7 @@ mod details;
 pub mod register;
 mod settle;
 mod usage;
+mod visits;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

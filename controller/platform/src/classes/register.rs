@@ -9,7 +9,10 @@ use longspan_proto::{
     version::CURRENT,
 };
 
-use super::class::{Absence, Absences, End, Visitor};
+use super::{
+    class::{Absence, Absences, End, Visitor},
+    visits::Visits,
+};
 
 /// What a journal has in place of an erased identity.
 const ERASED: &str = "(erased)";
@@ -38,8 +41,7 @@ pub struct Register {
     lost: BTreeSet<String>,
     pub(super) last_seq: u64,
     erased: Vec<String>,
-    /// Each with the time of its join, while it is present.
-    visitors: BTreeMap<String, (Visitor, Option<u64>)>,
+    visitors: BTreeMap<String, Visits>,
 }
 
 /// Adds the next event of a journal to the register of its class.
@@ -136,7 +138,7 @@ impl Register {
                 true => self
                     .visitors
                     .get(&event.identity)
-                    .is_some_and(|it| it.1.is_some()),
+                    .is_some_and(Visits::is_present),
             }
     }
 
@@ -152,7 +154,7 @@ impl Register {
 
     /// Whether it has a late visit that has not ended.
     pub fn awaits_leaves(&self) -> bool {
-        self.is_amended && self.visitors.values().any(|it| it.1.is_some())
+        self.is_amended && self.visitors.values().any(Visits::is_present)
     }
 
     /// The edges in its events that are out of contact.
@@ -169,32 +171,17 @@ impl Register {
     }
 
     fn visit(&mut self, event: RoomEvent) {
-        let (at_ms, identity) = (event.at_ms, event.identity);
-        let new = || {
-            (
-                Visitor(identity.clone(), String::new(), at_ms, 0, 0, 0),
-                None,
-            )
+        let new = |identity: &String| {
+            let visitor = Visitor(identity.clone(), String::new(), event.at_ms, 0, 0, 0);
+            Visits::new(visitor, None)
         };
-        let (visitor, joined_ms) = self.visitors.entry(identity.clone()).or_insert_with(new);
-        let Visitor(_, name, first_ms, left_ms, joins, total_ms) = visitor;
-        if !event.name.is_empty() {
-            *name = event.name;
-        }
-        // A visit behind a closed border comes after later ones.
-        if event.ends {
-            *left_ms = at_ms.max(*left_ms);
-            *total_ms += at_ms.saturating_sub(joined_ms.take().unwrap_or(at_ms));
-        } else {
-            (*first_ms, *joins, *joined_ms) =
-                (at_ms.min(*first_ms), joins.saturating_add(1), Some(at_ms));
-        }
+        let visits = self.visitors.entry(event.identity.clone());
+        visits.or_insert_with_key(new).add(event);
     }
 
     /// Leaves out a person who had joined before this time.
     pub fn erase(&mut self, identity: &str, before_ms: u64) {
-        let has_joined =
-            |(Visitor(_, _, first_joined_ms, ..), _): &(Visitor, _)| *first_joined_ms < before_ms;
+        let has_joined = |it: &Visits| it.first_joined_ms() < before_ms;
         if self.visitors.get(identity).is_some_and(has_joined) {
             self.visitors.remove(identity);
             self.erased.push(identity.to_owned());
@@ -234,7 +221,7 @@ impl Register {
                 );
                 self.visitors.insert(
                     identity,
-                    (visitor, (left_ms == 0).then_some(attendee.joined_ms)),
+                    Visits::new(visitor, (left_ms == 0).then_some(attendee.joined_ms)),
                 );
             } else if first_joined_ms <= ended_ms && left_ms >= self.class_ms {
                 self.is_complete = false;
@@ -287,14 +274,8 @@ impl Register {
 
     /// Everybody's time until now, ordered by identity.
     pub fn visitors(self, now_ms: u64) -> Vec<Visitor> {
-        let until_now = |(mut visitor, joined_ms): (Visitor, Option<u64>)| {
-            let Visitor(.., left_ms, _, total_ms) = &mut visitor;
-            if let Some(joined_ms) = joined_ms {
-                (*left_ms, *total_ms) = (0, *total_ms + now_ms.saturating_sub(joined_ms));
-            }
-            visitor
-        };
-        self.visitors.into_values().map(until_now).collect()
+        let all = self.visitors.into_values();
+        all.map(|it| it.sum(self.class_ms, now_ms)).collect()
     }
 }
 
