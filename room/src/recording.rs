@@ -8,14 +8,17 @@ pub const LONGEST_MS: u64 = 24 * 3_600_000;
 /// Streams that begin this long after a stop belong to another class, even if no edge has seen the room empty.
 const STOP_LASTS_MS: u64 = 2 * 3_600_000;
 
+/// A recording that starts late begins at most this long ago.
+const LATEST_MS: u64 = 3_600_000;
+
 /// The caches have this much of a stream.
 pub const CACHED_MS: u64 = 8_000;
 
-/// When a new recording begins: after `earlier_ms`, the end of the room or of its last recording. A policy starts it for a
-/// stream, which it has from `published_ms` if the caches do.
-pub fn start_ms(now_ms: u64, published_ms: Option<u64>, earlier_ms: u64) -> u64 {
-    let cached = published_ms.filter(|ms| (now_ms.saturating_sub(CACHED_MS)..now_ms).contains(ms));
-    cached.unwrap_or(now_ms).max(earlier_ms.saturating_add(1))
+/// When a new recording begins: after `earlier_ms`, the end of the room or of its last recording. One that a policy starts
+/// begins at `due_ms`, however late that is noticed. So what the caches no longer have is a gap.
+pub fn start_ms(now_ms: u64, due_ms: Option<u64>, earlier_ms: u64) -> u64 {
+    let due_ms = due_ms.unwrap_or(now_ms);
+    (due_ms.clamp(now_ms.saturating_sub(LATEST_MS), now_ms)).max(earlier_ms.saturating_add(1))
 }
 
 /// What has been seen of a room during one recording, or since its stop.
@@ -99,10 +102,10 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_begins_with_a_cached_stream_but_after_the_last_end() {
-        let starts =
-            [None, Some(1_999), Some(2_000), Some(10_001)].map(|ms| start_ms(10_000, ms, 0));
-        assert_eq!(starts, [10_000, 10_000, 2_000, 10_000]);
+    fn a_recording_begins_when_it_was_due_but_after_the_last_end() {
+        let starts = [None, Some(2), Some(10_001)].map(|ms| start_ms(10_000, ms, 0));
+        assert_eq!(starts, [10_000, 2, 10_000]);
+        assert_eq!(start_ms(LATEST_MS + 9, Some(2), 0), 9);
         assert_eq!(start_ms(10_000, Some(2_000), 3_000), 3_001);
     }
 

@@ -245,7 +245,7 @@ pub async fn set_recording_policy(
     let change = Policy {
         auto: body.auto,
         keep_ms: keep.transpose()?.map(|it| it.as_millis() as u64),
-        used_ms: 0,
+        ..Policy::default()
     };
     if change == Policy::default() && !body.reset {
         return Err(Failure::bad("nothing to change: set auto, keep_s or reset"));

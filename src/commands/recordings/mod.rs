@@ -7,7 +7,9 @@ mod settings;
 use std::fmt::Write;
 
 use clap::Subcommand;
-use longspan_api::{ExportState, Recording, RecordingLink, RecordingRequest, Recordings};
+use longspan_api::{
+    ExportState, Recording, RecordingLink, RecordingRequest, RecordingState, Recordings,
+};
 use longspan_command::{Context, Outcome, Watch, http::escape, output, table};
 
 pub use self::settings::{keep, keep_text};
@@ -183,7 +185,10 @@ fn length(recording: &Recording) -> String {
 fn state(recording: &Recording) -> String {
     let notes = [
         (recording.is_complete, ", complete"),
-        (recording.gaps > 0, ", incomplete"),
+        (
+            recording.state == RecordingState::Ready && !recording.is_complete,
+            ", incomplete",
+        ),
         (recording.is_moving, ", being moved"),
         (recording.is_verifying, ", being verified"),
     ];
@@ -227,7 +232,7 @@ fn list(page: Recordings) -> String {
         "ID" => it.id,
         "TENANT" => it.tenant,
         "ROOM" => it.room,
-        "STATE" => it.state,
+        "STATE" => state(it),
         "STARTED" => output::utc_time(it.started_ms),
         "LENGTH" => length(it),
         "SIZE" => Some(it.bytes).filter(|it| *it > 0).map_or("-".into(), megabytes),

@@ -310,6 +310,7 @@ impl Recordings {
                 return Ok((running.id.clone(), None));
             }
             let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&name.tenant)?);
+            let due_ms = policies::due_ms(&*self.policies.view()?, name, room);
             let mut new = self.board.with_edges(|edges| {
                 let facts = Facts {
                     now_ms,
@@ -318,7 +319,7 @@ impl Recordings {
                     down: &Default::default(),
                     webhooks,
                 };
-                let new = plan(&all, &stores, name, &suffix, author, &facts)?;
+                let new = plan(&all, &stores, name, &suffix, author, due_ms, &facts)?;
                 // Until the next poll, so that rooms that start together are spread.
                 for recorder in &new.progress.recorders {
                     edges
@@ -511,6 +512,7 @@ fn plan(
     name: &RoomName,
     suffix: &str,
     author: Option<&Author>,
+    due_ms: Option<u64>,
     facts: &Facts,
 ) -> Result<Recording, Error> {
     let (now_ms, room) = (facts.now_ms, facts.room);
@@ -523,7 +525,7 @@ fn plan(
         .next()
         .map_or(0, |it| it.progress.ended_ms)
         .max(room.ended_ms);
-    let published_ms = room.published_ms.filter(|_| author.is_none());
+    let due_ms = due_ms.filter(|_| author.is_none());
     let near = room.origins.iter().find_map(|it| facts.edges.get(it));
     let near = near.map_or("", |it| &it.info.country);
     let store = stores::choose(stores, &name.tenant, room, near);
@@ -532,7 +534,7 @@ fn plan(
         id: longspan_store::archive::time_id(PREFIX, now_ms) + suffix,
         tenant: name.tenant.clone(),
         room: name.room.clone(),
-        started_ms: longspan_room::recording::start_ms(now_ms, published_ms, earlier),
+        started_ms: longspan_room::recording::start_ms(now_ms, due_ms, earlier),
         started_by: author.map_or("policy", |it| &it.owner).into(),
         store: chosen.map(|it| it.name.clone()),
         progress: Progress {

@@ -2,7 +2,9 @@
 
 use longspan_api as api;
 use longspan_clock::unix_ms;
+use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::ids::{Room, RoomName, Tenant};
+use longspan_room::recording::CACHED_MS;
 use longspan_store::{Author, Limit, Resource, Table, Transaction, archive::Retention};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +17,9 @@ use crate::Error;
 pub struct Policy {
     /// Whether a recording starts with the first stream.
     pub auto: Option<bool>,
+    /// Since when `auto` is true, Unix ms.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub auto_ms: u64,
     /// How long a recording is kept after its end; 0: for ever.
     pub keep_ms: Option<u64>,
     /// When a room's policy was last set, or the room recorded, Unix ms.
@@ -48,6 +53,7 @@ impl Policy {
     fn or(self, other: Policy) -> Policy {
         Policy {
             auto: self.auto.or(other.auto),
+            auto_ms: self.auto.map_or(other.auto_ms, |_| self.auto_ms),
             keep_ms: self.keep_ms.or(other.keep_ms),
             used_ms: 0,
         }
@@ -76,6 +82,16 @@ fn of_room(policies: &Table<Policy>, name: &RoomName) -> Policy {
 /// Whether a room is recorded without a request.
 pub(super) fn is_automatic(policies: &Table<Policy>, room: &RoomName) -> bool {
     of_room(policies, room).auto == Some(true)
+}
+
+/// When an automatic recording was due: with the room's oldest stream, unless the policy came later.
+pub(super) fn due_ms(
+    policies: &Table<Policy>,
+    name: &RoomName,
+    room: &RoomActivity,
+) -> Option<u64> {
+    let auto_ms = of_room(policies, name).auto_ms;
+    room.published_ms.filter(|ms| auto_ms <= ms + CACHED_MS)
 }
 
 /// How long recordings are kept.
@@ -141,8 +157,13 @@ impl Recordings {
             if change != Policy::default() {
                 self.tenants.require(tx, &scope.0)?;
             }
-            let before = self.policies.get(tx, &scope)?.filter(|_| !reset);
-            let policy = change.or(before.unwrap_or_default());
+            let before = self.policies.get(tx, &scope)?.unwrap_or_default();
+            let mut policy = change.or(if reset { Policy::default() } else { before });
+            policy.auto_ms = match policy.auto {
+                Some(true) if before.auto == Some(true) => before.auto_ms,
+                Some(true) => unix_ms(),
+                _ => 0,
+            };
             let used_ms = scope.1.as_ref().map_or(0, |_| unix_ms());
             match policy == Policy::default() {
                 true => drop(self.policies.delete(tx, &scope)?),
