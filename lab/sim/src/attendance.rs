@@ -158,7 +158,7 @@ impl World {
         };
         let answer = answer.expect("a report or a heartbeat");
         if let Answer::RosterHeld { session, .. } = answer {
-            hosted.heard.insert(session, self.now);
+            hosted.heard.insert(session, (self.now, true));
             hosted.edges.insert(session, edge);
         }
         outbox.queue.answered(edge_ms, &answer);
@@ -195,10 +195,12 @@ impl World {
             hosted.heard.clear();
         }
         for (session, held) in Vec::from_iter(hosted.journal.edges()) {
-            if *hosted.heard.entry(session).or_insert(self.now) + EDGE_TIMEOUT <= self.now {
+            let (at, was_heard) = *hosted.heard.entry(session).or_insert((self.now, false));
+            if at + EDGE_TIMEOUT <= self.now {
                 let lost = EdgeSession {
                     id: session.0.to_vec().into(),
                     held,
+                    is_undated: !was_heard,
                     ..EdgeSession::default()
                 };
                 hosted.journal.apply(now_ms, Change::Lost(lost));
@@ -306,18 +308,13 @@ impl World {
             .iter_mut()
             .filter(|(key, _)| key.0 == *room)
         {
-            let mut later = registers.iter().skip_while(|it| it.class_ms != *class_ms);
-            if later.next().is_some_and(Register::awaits_leaves) {
-                continue;
-            }
-            for edge in reported {
-                if end.awaits_attendance(edge) {
-                    end.confirm(
-                        edge,
-                        later.clone().any(|it| it.has_join_before(edge, end.at_ms)),
-                    );
-                }
-            }
+            let first = registers.iter().position(|it| it.class_ms == *class_ms);
+            let awaited = reported.iter().filter(|edge| end.awaits_attendance(edge));
+            let (registers, awaited) = (
+                &registers[first.unwrap_or(registers.len())..],
+                awaited.cloned().collect(),
+            );
+            end.confirm(&register::confirmations(registers, *class_ms, end, awaited));
         }
     }
 

@@ -111,7 +111,7 @@ pub(crate) struct Outbox {
 pub(crate) struct HostedJournal {
     pub journal: Journal,
     pub leader: Option<usize>,
-    pub heard: BTreeMap<SessionId, Time>,
+    pub heard: BTreeMap<SessionId, (Time, bool)>,
     pub edges: BTreeMap<SessionId, usize>,
     /// The edges that it has taken for lost, each with the time in Unix ms.
     pub lost: Vec<(usize, u64)>,

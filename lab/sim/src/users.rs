@@ -180,9 +180,14 @@ impl World {
 
     /// An edge's process has ended.
     pub(crate) fn lose_users(&mut self, edge: usize) {
+        // An event is on disk at the first tick after it has waited for a second.
+        let saved_ms = self.control_time().unix_ms - 1_000 - TICK.as_millis() as u64;
         for user in 0..self.records.users.len() {
             if self.records.users[user].edge == edge {
                 self.disconnect(user);
+                for visit in &mut self.records.users[user].visits {
+                    visit.has_crashed |= visit.left_ms > Some(saved_ms);
+                }
             }
         }
         self.records

@@ -26,14 +26,15 @@ const SUMMARY_INTERVAL: Duration = Duration::from_secs(2);
 /// The last heartbeat of each edge with members in the group's rooms.
 #[derive(Debug, Default)]
 pub(super) struct EdgeHeartbeats {
-    last: HashMap<(RoomName, SessionId), Time>,
+    /// Also whether that was a heartbeat, and not the beginning of the count.
+    last: HashMap<(RoomName, SessionId), (Time, bool)>,
     last_summary: Time,
 }
 
 impl EdgeHeartbeats {
     /// The edge with this session in the room is alive.
     pub fn received(&mut self, now: Time, room: RoomName, session: SessionId) {
-        self.last.insert((room, session), now);
+        self.last.insert((room, session), (now, true));
     }
 
     /// The commands to propose now: they expire rosters of lost edges and update summaries.
@@ -47,8 +48,8 @@ impl EdgeHeartbeats {
         for (name, room) in state_machine.rooms() {
             for (session, version) in room.edges() {
                 let edge = (name.clone(), session);
-                let last = self.last.get(&edge).copied().unwrap_or(now);
-                if now.saturating_since(last) >= TIMEOUT {
+                let last = self.last.get(&edge).copied().unwrap_or((now, false));
+                if now.saturating_since(last.0) >= TIMEOUT {
                     due.push(Command::ExpireRoster {
                         room: name.clone(),
                         session,
@@ -64,11 +65,14 @@ impl EdgeHeartbeats {
         for (name, journal) in state_machine.journals() {
             for (session, held) in journal.edges() {
                 let edge = (name.clone(), session);
-                let last = self.last.get(&edge).copied().unwrap_or(now);
-                if now.saturating_since(last) >= EDGE_TIMEOUT {
+                let last @ (at, was_heard) = self.last.get(&edge).copied().unwrap_or((now, false));
+                let silence = now.saturating_since(at);
+                if silence >= EDGE_TIMEOUT {
                     let lost = EdgeSession {
                         id: session.0.to_vec().into(),
                         held,
+                        // The leader itself may have been paused.
+                        is_undated: !was_heard || silence >= EDGE_TIMEOUT + TIMEOUT,
                         ..EdgeSession::default()
                     };
                     due.push(Command::journal(name.clone(), Change::Lost(lost)));
@@ -85,6 +89,7 @@ impl EdgeHeartbeats {
 #[cfg(test)]
 mod tests {
     use longspan_proto::{
+        control::{EventReport, RoomEvent},
         ids::{Room, Tenant},
         wire::roster::Roster,
     };
@@ -145,6 +150,42 @@ mod tests {
         assert_eq!(heartbeats.due(at(106), &machine), [expire(2)]);
         // Proposed again until it is committed.
         assert_eq!(heartbeats.due(at(107), &machine), [expire(1), expire(2)]);
+    }
+
+    #[test]
+    fn a_loss_is_undated_unless_this_leader_has_heard_the_edge_in_time() {
+        let (mut machine, session) = (machine(&[]), SessionId([1; 16]));
+        let join = RoomEvent {
+            identity: "anna".into(),
+            ..RoomEvent::default()
+        };
+        let report = EventReport {
+            session: session.0.to_vec().into(),
+            first: 1,
+            events: vec![join],
+            ..EventReport::default()
+        };
+        let command = Command::journal(room(), Change::Report(report));
+        machine.apply(Entry { at: 0, command });
+        for (was_heard, second, is_undated) in
+            [(true, 10, false), (false, 10, true), (true, 16, true)]
+        {
+            let mut heartbeats = EdgeHeartbeats::default();
+            heartbeats.due(at(0), &machine);
+            if was_heard {
+                heartbeats.received(at(0), room(), session);
+            }
+            let lost = Change::Lost(EdgeSession {
+                id: session.0.to_vec().into(),
+                held: 1,
+                is_undated,
+                ..EdgeSession::default()
+            });
+            assert_eq!(
+                heartbeats.due(at(second), &machine),
+                [Command::journal(room(), lost)]
+            );
+        }
     }
 
     #[test]

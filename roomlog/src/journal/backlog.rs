@@ -11,7 +11,7 @@ use longspan_proto::{
     ids::SessionId,
 };
 
-use super::{EDGE_TIMEOUT, Journal, LOST, Subject, event_cost, session_id, subject};
+use super::{EDGE_TIMEOUT, Journal, Leave, Subject, event_cost, session_id, subject};
 
 /// No class ends before its room has been empty for this long, in ms.
 const BREAK_MS: u64 = 20_000;
@@ -132,7 +132,7 @@ impl Journal {
             && session.is_lost
             && self.backlog.sessions.contains(&id)
         {
-            session.is_lost = false;
+            (session.is_lost, session.is_undated) = (false, false);
             self.backlog.edit(|events| {
                 if let Some((_, loss)) = events.iter_mut().rfind(|(of, _)| *of == id) {
                     *loss = RoomEvent::default();
@@ -155,8 +155,9 @@ impl Journal {
                 // An edge that had nobody left was only silent. It may still repeat its last report.
                 if let Some(session) = self.sessions.get_mut(&id) {
                     session.is_lost &= session.present > 0;
+                    session.is_undated &= session.is_lost;
                 }
-                self.leave_all(now_ms, |of| of == id, event.at_ms, LOST);
+                self.leave_all(now_ms, |of| of == id, event.at_ms, Leave::EdgeLost);
                 continue;
             }
             // An edge that was lost later still has its participants here.

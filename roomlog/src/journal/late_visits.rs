@@ -6,14 +6,14 @@ use std::{collections::BTreeMap, ops::Range};
 
 use longspan_proto::{control::RoomEvent, ids::SessionId};
 
-use super::{Journal, session_id, subject};
+use super::{Journal, Leave, session_id, stays, subject};
 
 /// A shorter time is a difference between clocks, in ms.
 const SHORTEST_MS: u64 = 1_000;
 /// The late visits of a user with more joins in the room are not added.
 const MAX_JOINS: usize = 1_000;
 /// Why the added visits end.
-const REASON: &str = "disconnected";
+const REASON: Leave = Leave::Reported("disconnected");
 
 /// What the numbered events lack of one visit.
 pub(super) struct LateVisit {
@@ -111,7 +111,7 @@ impl Journal {
         }
         self.attendees
             .entry(subject.clone())
-            .and_modify(|it| it.since_ms = before.since_ms);
+            .and_modify(|it| stays::set_since(it, stays::since(&before)));
     }
 }
 

@@ -29,7 +29,7 @@ use longspan_proto::{
     wire::room::Answer,
 };
 
-use self::backlog::Backlog;
+use self::{backlog::Backlog, stays::Leave};
 pub use self::{queue::Queue, reporter::Reporter};
 use crate::Refusal;
 
@@ -51,9 +51,6 @@ const MAX_ATTENDEES: usize = 30_000;
 const MAX_SESSIONS: usize = 1_024;
 /// The memory of an event, attendee or session without its text.
 const FIXED_COST: usize = 200;
-
-/// The reason of a leave whose time is estimated.
-const LOST: &str = "edge_lost";
 
 /// A stream's name, or an identity; the other is empty.
 type Subject = (String, String);
@@ -111,7 +108,7 @@ impl Journal {
             Change::Lost(lost) => {
                 let id = session_id(&lost.id);
                 if self.held(id) == lost.held {
-                    self.lose(now_ms, id);
+                    self.lose(now_ms, id, lost.is_undated);
                 }
             }
             Change::End(end) => {
@@ -159,7 +156,7 @@ impl Journal {
         let held = self.sessions.get(&id).map_or(0, |session| session.held);
         match (1..=held + 1).contains(&report.first) {
             true => self.revive(id),
-            false => self.lose(now_ms, id),
+            false => self.lose(now_ms, id, true),
         }
         let Some(session) = self.sessions.get_mut(&id).filter(|it| !it.is_lost) else {
             return Refusal::SessionExpired.answer(id, held);
@@ -189,7 +186,13 @@ impl Journal {
     fn apply_event(&mut self, now_ms: u64, id: SessionId, event: RoomEvent) {
         match event.ends {
             false => self.begin(now_ms, id, event),
-            true => self.leave(now_ms, id, &subject(&event), event.at_ms, &event.reason),
+            true => self.leave(
+                now_ms,
+                id,
+                &subject(&event),
+                event.at_ms,
+                Leave::Reported(&event.reason),
+            ),
         }
     }
 
@@ -218,7 +221,6 @@ impl Journal {
     fn begin(&mut self, now_ms: u64, id: SessionId, mut event: RoomEvent) {
         let (subject, ended_ms) = (subject(&event), std::mem::take(&mut event.ended_ms));
         let spares_later = std::mem::take(&mut event.spares_later);
-        event.stays.clear();
         if event.at_ms < self.erased_ms {
             return;
         }
@@ -230,7 +232,7 @@ impl Journal {
             } else {
                 Vec::new()
             };
-            self.leave_all(now_ms, |_| true, ended_ms, "room_ended");
+            self.leave_all(now_ms, |_| true, ended_ms, Leave::RoomEnded);
             self.end(now_ms, ended_ms, "ended");
             for (id, join) in later {
                 self.begin(now_ms, id, join);
@@ -243,7 +245,7 @@ impl Journal {
             session.present += 1;
             event.edge.clone_from(&session.edge);
         }
-        stays::begin(&mut attendee, event.at_ms);
+        let since_ms = [stays::since(&attendee), vec![event.at_ms]].concat();
         attendee.sessions.push(id.0.to_vec().into());
         attendee.identity.clone_from(&event.identity);
         if attendee.sessions.len() == 1 {
@@ -268,6 +270,7 @@ impl Journal {
             }
             self.push(now_ms, event);
         }
+        stays::set_since(&mut attendee, since_ms);
         self.put_attendee(attendee);
     }
 
@@ -313,16 +316,16 @@ impl Journal {
     }
 
     /// A participant has left, or a stream has ended, at one edge.
-    fn leave(&mut self, now_ms: u64, id: SessionId, subject: &Subject, at_ms: u64, reason: &str) {
+    fn leave(&mut self, now_ms: u64, id: SessionId, subject: &Subject, at_ms: u64, why: Leave) {
         let (Some(attendee), Some(session)) =
             (self.attendees.get_mut(subject), self.sessions.get_mut(&id))
         else {
             return;
         };
         let Some(position) = attendee.sessions.iter().position(|it| **it == id.0) else {
-            return;
+            return stays::correct(&mut self.events, attendee, session, at_ms);
         };
-        stays::end(attendee, position, at_ms, reason == LOST);
+        stays::end(attendee, position, session, at_ms, why);
         attendee.sessions.remove(position);
         session.present = session.present.saturating_sub(1);
         attendee.left_ms = attendee.left_ms.max(attendee.joined_ms).max(at_ms);
@@ -336,8 +339,8 @@ impl Journal {
                 stream: attendee.stream.clone(),
                 livekit: attendee.livekit.clone(),
                 edge: session.edge.clone(),
-                reason: reason.to_owned(),
-                stays: stays::take(attendee),
+                reason: why.reason().to_owned(),
+                stays: stays::take(attendee, self.last_seq.saturating_add(1)),
                 ..RoomEvent::default()
             };
             self.push(now_ms, event);
@@ -349,7 +352,7 @@ impl Journal {
     }
 
     /// Ends the streams, then the participants, of some edges.
-    fn leave_all(&mut self, now_ms: u64, of: impl Fn(SessionId) -> bool, at_ms: u64, reason: &str) {
+    fn leave_all(&mut self, now_ms: u64, of: impl Fn(SessionId) -> bool, at_ms: u64, why: Leave) {
         let mut leaving = Vec::new();
         for (subject, attendee) in self.attendees.iter().rev() {
             let sessions = attendee.sessions.iter().map(|id| session_id(id));
@@ -360,21 +363,21 @@ impl Journal {
             );
         }
         for (id, subject) in leaving {
-            self.leave(now_ms, id, &subject, at_ms, reason);
+            self.leave(now_ms, id, &subject, at_ms, why);
         }
     }
 
-    fn lose(&mut self, now_ms: u64, id: SessionId) {
+    fn lose(&mut self, now_ms: u64, id: SessionId, is_undated: bool) {
         if let Some(session) = self
             .sessions
             .get_mut(&id)
             .filter(|session| !session.is_lost)
         {
-            session.is_lost = true;
+            (session.is_lost, session.is_undated) = (true, is_undated);
             let heard_ms = now_ms.saturating_sub(EDGE_TIMEOUT.as_millis() as u64);
             match session.can_wait || self.backlog.is_open() {
                 true => self.defer_loss(now_ms, id, heard_ms, 0),
-                false => self.leave_all(now_ms, |it| it == id, heard_ms, LOST),
+                false => self.leave_all(now_ms, |it| it == id, heard_ms, Leave::EdgeLost),
             }
         }
     }

@@ -2,6 +2,7 @@
 //! is one state machine here, which is replaced by its snapshot now and then.
 
 mod backlog;
+mod stays;
 
 use std::collections::BTreeSet;
 

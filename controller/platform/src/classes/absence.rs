@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::{ClassUsage, MissingRecords};
 
-use super::class::{Absence, Absences, End};
+use super::class::{Absence, Absences, Confirmations, End};
 use crate::metering::Amounts;
 
 /// Edges and journals keep events for this long.
@@ -29,6 +29,9 @@ pub(super) fn view(absences: &Absences) -> Vec<MissingRecords> {
         Absence::Expired => "it did not confirm its part within 48 hours",
         Absence::Lost => "it has lost telemetry",
         Absence::Late => "it reported visits after the end, which are in the room's next class",
+        Absence::Undated => {
+            "it crashed while the room's log had no contact with it, so its users may have left earlier"
+        }
     };
     let missing = absences.iter().map(|(node, absence)| MissingRecords {
         node: node.clone(),
@@ -48,12 +51,14 @@ impl End {
         self.unreported.get(edge) == Some(&Absence::Awaited)
     }
 
-    /// The journal has all events of an edge. `is_late`: some that belong to this class are in a later one.
-    pub fn confirm(&mut self, edge: &str, is_late: bool) {
-        match is_late {
-            true => self.unreported.insert(edge.into(), Absence::Late),
-            false => self.unreported.remove(edge),
-        };
+    /// Stops waiting for these edges.
+    pub fn confirm(&mut self, edges: &Confirmations) {
+        for (edge, absence) in edges {
+            match absence {
+                Some(absence) => self.unreported.insert(edge.clone(), *absence),
+                None => self.unreported.remove(edge),
+            };
+        }
     }
 
     /// Takes the figures of an attendance that has got late visits.

@@ -108,7 +108,12 @@ pub enum Absence {
     Lost,
     /// Its events came after the end of the class.
     Late,
+    /// It has crashed, and nobody knows when.
+    Undated,
 }
+
+/// Edges that have reported everything, each with why its part is missing nonetheless.
+pub type Confirmations = Vec<(String, Option<Absence>)>;
 
 /// By node.
 pub type Absences = BTreeMap<String, Absence>;

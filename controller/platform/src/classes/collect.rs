@@ -227,9 +227,7 @@ impl Classes {
                     .await?;
                 // Late visits may have come meanwhile, which a later round stores.
                 if own.is_none() {
-                    confirmed
-                        .iter()
-                        .for_each(|(edge, is_late)| end.confirm(edge, *is_late));
+                    end.confirm(&confirmed);
                 }
             }
             let stored = visitors.into_iter().filter(|_| !class.is_confined);

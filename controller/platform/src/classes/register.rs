@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_core::state::{State, query};
 use longspan_proto::{
-    control::{Attendee, RoomEvent},
+    control::{Attendee, RoomEvent, Stay},
     ids::{NodeId, RoomName},
     version::CURRENT,
 };
 
 use super::{
-    class::{Absence, Absences, End, Visitor},
+    class::{Absence, Absences, Confirmations, End, Visitor},
     visits::Visits,
 };
 
@@ -31,7 +31,7 @@ pub struct Register {
     pub is_complete: bool,
     /// The event that ends it.
     pub end: Option<RoomEvent>,
-    /// It has got visits that were reported after its end.
+    /// It has visits that were reported after its end, or may be.
     pub is_amended: bool,
     /// Some visits among its events belong to an earlier class.
     has_lent: bool,
@@ -76,11 +76,45 @@ pub fn add(registers: &mut Vec<Register>, event: RoomEvent) {
             register.lost.insert(event.edge.clone());
         }
     }
+    // The journal corrects these when their edges report.
+    register.is_amended |= event.reason == "room_ended" && !event.stays.is_empty();
     if is_about_room {
         register.end = event.ends.then_some(event);
     } else if event.stream.is_empty() && event.identity != ERASED {
         register.visit(event);
     }
+}
+
+/// For each edge whose events the journal has all numbered: why the class that began at `class_ms` still lacks its part, if
+/// it does. Empty while a late visit has not ended. `registers`: those from that class on.
+pub fn confirmations(
+    registers: &[Register],
+    class_ms: u64,
+    end: &End,
+    reported: Vec<String>,
+) -> Confirmations {
+    let (own, later): (Vec<_>, Vec<_>) = registers.iter().partition(|it| it.class_ms == class_ms);
+    if own
+        .iter()
+        .any(|it| it.is_amended && it.visitors.values().any(Visits::is_present))
+    {
+        return Vec::new();
+    }
+    let estimates = own.iter().flat_map(|it| it.estimates());
+    let undated = BTreeSet::from_iter(
+        estimates
+            .filter(|it| it.is_undated)
+            .map(|it| &it.estimated_for),
+    );
+    let confirm = |edge: String| {
+        let mut first_joins = later.iter().filter_map(|it| it.edges.get(&edge));
+        let absence = match first_joins.any(|first_ms| *first_ms < end.at_ms) {
+            true => Some(Absence::Late),
+            false => undated.contains(&edge).then_some(Absence::Undated),
+        };
+        (edge, absence)
+    };
+    reported.into_iter().map(confirm).collect()
 }
 
 /// What the leader knows of the edges of a class that has ended.
@@ -152,9 +186,8 @@ impl Register {
         self.has_lent && self.visitors.is_empty()
     }
 
-    /// Whether it has a late visit that has not ended.
-    pub fn awaits_leaves(&self) -> bool {
-        self.is_amended && self.visitors.values().any(Visits::is_present)
+    fn estimates(&self) -> impl Iterator<Item = &Stay> {
+        self.visitors.values().flat_map(Visits::estimates)
     }
 
     /// The edges in its events that are out of contact.
@@ -238,6 +271,7 @@ impl Register {
             .cloned()
             .chain(witnesses.others.iter().map(NodeId::to_string));
         let missing = all.filter(|edge| self.lost.contains(edge) || witnesses.has_to_confirm(edge));
+        let missing = missing.chain(self.estimates().map(|it| it.estimated_for.clone()));
         let mut end = End {
             at_ms: event.at_ms.max(class_ms),
             reason: event.reason,
@@ -263,13 +297,6 @@ impl Register {
         end.participants = visitors.len() as u32;
         end.participant_ms = visitors.iter().map(|Visitor(.., total_ms)| total_ms).sum();
         Some((end, visitors))
-    }
-
-    /// Whether it has a join at an edge from before this time.
-    pub fn has_join_before(&self, edge: &str, at_ms: u64) -> bool {
-        self.edges
-            .get(edge)
-            .is_some_and(|first_ms| *first_ms < at_ms)
     }
 
     /// Everybody's time until now, ordered by identity.
@@ -371,7 +398,7 @@ mod tests {
             );
         }
         let [first, second] = registers.try_into().unwrap();
-        assert!(first.is_amended && !first.awaits_leaves() && second.is_void());
+        assert!(first.is_amended && second.is_void());
         assert_eq!(first.visitors(30), [visitor("ann", 10, 32, 2, 22)]);
     }
 

@@ -12,8 +12,8 @@ use tokio::time::sleep;
 use super::{
     Classes,
     absence::{Presence, awaited},
-    class::{Class, End},
-    register::Register,
+    class::{Class, Confirmations, End},
+    register::{Register, confirmations},
 };
 use crate::{Error, events::RoomLogs};
 
@@ -69,23 +69,18 @@ impl Classes {
         } else if let Some(register) = amended {
             self.store(logs, class.clone(), register).await?;
         }
-        let confirm = |_, end: &mut End| {
-            confirmed
-                .iter()
-                .for_each(|(edge, is_late)| end.confirm(edge, *is_late))
-        };
-        self.update(&[class.id()], confirm).await
+        self.update(&[class.id()], |_, end| end.confirm(&confirmed))
+            .await
     }
 
-    /// The awaited edges whose events the journal has all numbered, each with whether a later class has got some that are of
-    /// this one. Also the class's register, if it has got late visits.
+    /// The [`confirmations`] of the awaited edges. Also the class's register, if it has got late visits.
     pub(super) async fn ask_edges(
         &self,
         logs: &RoomLogs,
         class: &Class,
         end: &End,
         presence: &Presence,
-    ) -> Result<(Vec<(String, bool)>, Option<Register>), Error> {
+    ) -> Result<(Confirmations, Option<Register>), Error> {
         if awaited(&end.unreported).next().is_none() {
             return Ok(Default::default());
         }
@@ -122,19 +117,9 @@ impl Classes {
                     .0,
             );
         }
-        let own = found
-            .extract_if(.., |it| it.class_ms == class.started_ms)
-            .next();
-        if own.as_ref().is_some_and(Register::awaits_leaves) {
-            return Ok(Default::default());
-        }
-        let is_late = |edge: &str| {
-            found
-                .iter()
-                .any(|later| later.has_join_before(edge, end.at_ms))
-        };
-        let confirmed = reported.iter().map(|edge| (edge.clone(), is_late(edge)));
-        Ok((confirmed.collect(), own.filter(|it| it.is_amended)))
+        let confirmed = confirmations(&found, class.started_ms, end, reported);
+        let own = found.into_iter().find(|it| it.class_ms == class.started_ms);
+        Ok((confirmed, own.filter(|it| it.is_amended)))
     }
 
     /// Stores what follows from removed nodes and from the time.

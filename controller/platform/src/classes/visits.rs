@@ -13,8 +13,8 @@ pub(super) struct Visits {
     visitor: Visitor,
     /// The time of her join, while she is present.
     joined_ms: Option<u64>,
-    /// The end of each stay, by its beginning and by whether it is an estimate.
-    stays: BTreeMap<(u64, bool), u64>,
+    /// By their beginning and their end. An estimate has no end here, so that a later report replaces it.
+    stays: BTreeMap<(u64, Option<u64>), Stay>,
 }
 
 impl Visits {
@@ -35,6 +35,13 @@ impl Visits {
         first_ms
     }
 
+    /// The stays whose end no edge has reported.
+    pub fn estimates(&self) -> impl Iterator<Item = &Stay> {
+        self.stays
+            .values()
+            .filter(|it| !it.estimated_for.is_empty())
+    }
+
     /// Takes a join or a leave. A visit behind a closed border comes after later ones.
     pub fn add(&mut self, mut event: RoomEvent) {
         let Visitor(_, name, first_ms, _, joins, _) = &mut self.visitor;
@@ -48,28 +55,28 @@ impl Visits {
         }
         let from_ms = self.joined_ms.take().unwrap_or(event.at_ms);
         if event.stays.is_empty() {
-            event.stays.push(Stay {
-                from_ms,
-                until_ms: event.at_ms,
-                is_estimate: false,
-            });
+            event.stays.push(reported(from_ms, event.at_ms));
         }
-        for stay in event.stays {
-            self.stays.remove(&(stay.from_ms, true));
-            let until_ms = self.stays.entry((stay.from_ms, stay.is_estimate));
-            let until_ms = until_ms.or_default();
-            *until_ms = stay.until_ms.max(*until_ms);
-        }
+        event.stays.into_iter().for_each(|stay| self.insert(stay));
+    }
+
+    fn insert(&mut self, stay: Stay) {
+        self.stays.remove(&(stay.from_ms, None));
+        let until_ms = stay.estimated_for.is_empty().then_some(stay.until_ms);
+        self.stays.insert((stay.from_ms, until_ms), stay);
     }
 
     /// Her time until now in the class that began at `class_ms`. A stay may have begun in an earlier class, which counts that part.
     pub fn sum(mut self, class_ms: u64, now_ms: u64) -> Visitor {
         if let Some(joined_ms) = self.joined_ms {
-            self.stays.insert((joined_ms, false), now_ms.max(joined_ms));
+            self.insert(reported(joined_ms, now_ms));
         }
         let Visitor(_, _, first_ms, left_ms, _, total_ms) = &mut self.visitor;
         let mut counted_ms = class_ms.min(*first_ms);
-        for ((from_ms, _), until_ms) in self.stays {
+        for Stay {
+            from_ms, until_ms, ..
+        } in self.stays.into_values()
+        {
             let from_ms = from_ms.max(counted_ms);
             if until_ms > from_ms {
                 *total_ms += until_ms - from_ms;
@@ -82,6 +89,14 @@ impl Visits {
             None => (*left_ms).max(*first_ms),
         };
         self.visitor
+    }
+}
+
+fn reported(from_ms: u64, until_ms: u64) -> Stay {
+    Stay {
+        from_ms,
+        until_ms,
+        ..Stay::default()
     }
 }
 
@@ -98,9 +113,8 @@ mod tests {
         let mut visits = Visits::new(visitor, None);
         for &(joined_ms, left_ms, stays) in all {
             let stays = stays.iter().map(|&(from_ms, until_ms, is_estimate)| Stay {
-                from_ms,
-                until_ms,
-                is_estimate,
+                estimated_for: if is_estimate { "edge" } else { "" }.into(),
+                ..reported(from_ms, until_ms)
             });
             visits.add(RoomEvent {
                 at_ms: joined_ms,
