@@ -28,7 +28,13 @@ pub fn apply(control: &mut RoomControl, action: &RoomAction) -> bool {
         }
         Some(Change::Stop(new)) if is_current => stop(control, new, action, &details),
         Some(Change::End(until_ms)) if is_current => end(control, action.at_ms, *until_ms),
-        Some(Change::StartRecording(id)) if control.recording.is_empty() => {
+        // The room has been created again since, so only the class ends.
+        Some(Change::End(_)) if is_same_class && control.closed_until_ms <= action.at_ms => {
+            end_class(control, action.at_ms)
+        }
+        Some(Change::StartRecording(id))
+            if control.recording.is_empty() && control.ended_ms < action.at_ms =>
+        {
             control.recording.clone_from(id)
         }
         Some(Change::StopRecording(id)) if control.recording == *id => {
@@ -113,10 +119,14 @@ fn stop(control: &mut RoomControl, new: &StoppedStream, action: &RoomAction, det
 
 /// The end of a room that is closed changes only for how long it is.
 fn end(control: &mut RoomControl, at_ms: u64, until_ms: u64) {
+    end_class(control, at_ms);
+    (control.closed_until_ms, control.decided_ms) = (until_ms, at_ms);
+}
+
+fn end_class(control: &mut RoomControl, at_ms: u64) {
     if control.closed_until_ms <= at_ms {
         control.ended_ms = at_ms;
     }
-    (control.closed_until_ms, control.decided_ms) = (until_ms, at_ms);
     for mut own in std::mem::take(&mut control.restrictions) {
         restriction::complete(&mut own, 0);
         restriction::expire(&mut own, at_ms, at_ms);

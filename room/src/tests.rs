@@ -1,6 +1,8 @@
 use std::time::Duration;
 
-use longspan_proto::control::{Permissions, Restriction, RoomAction, RoomControl};
+use longspan_proto::control::{
+    Permissions, Restriction, RoomAction, RoomControl, room_action::Change,
+};
 use proptest::{prelude::*, sample::Index};
 
 use crate::{
@@ -139,7 +141,8 @@ fn an_end_does_not_close_a_room_that_was_created_afterwards() {
         decided_ms: 14,
         ..RoomControl::default()
     };
-    assert!(!apply(&mut created, &end));
+    assert!(apply(&mut created, &end));
+    assert_eq!((created.ended_ms, created.closed_until_ms), (8, 0));
     let mut slow_clock = Side("a", created);
     slow_clock.act(9, Request::End(HOUR));
     slow_clock.act(20, Request::End(Duration::ZERO));
@@ -147,6 +150,22 @@ fn an_end_does_not_close_a_room_that_was_created_afterwards() {
         (slow_clock.1.ended_ms, slow_clock.1.closed_until_ms),
         (15, 20)
     );
+}
+
+#[test]
+fn the_start_of_a_recording_does_not_outlast_its_class() {
+    let start = RoomAction {
+        at_ms: 5,
+        change: Some(Change::StartRecording("rec-1".into())),
+        ..RoomAction::default()
+    };
+    for (ended_ms, applies) in [(4, true), (5, false)] {
+        let mut control = RoomControl {
+            ended_ms,
+            ..RoomControl::default()
+        };
+        assert_eq!(apply(&mut control, &start), applies);
+    }
 }
 
 #[test]

@@ -95,14 +95,7 @@ impl Actions {
         if matches!(&action.change, Some(Change::Restrict(new)) if checked.erased.contains(&new.identity))
         {
             return Err(Error::Refused("its identity has been erased since".into()));
-        } else if is_end
-            && (checked.is_overtaken
-                || self
-                    .rooms
-                    .control(room)
-                    .await?
-                    .is_some_and(|it| it.state().decided_ms >= checked.action.at_ms))
-        {
+        } else if is_end && checked.is_overtaken {
             self.rooms
                 .end_permissions(room, checked.action.at_ms)
                 .await?;

@@ -131,8 +131,8 @@ impl Capture {
         loop {
             let known = state.borrow_and_update().clone();
             let recorded: BTreeSet<Stream> = names.values().cloned().collect();
-            for (stream, _) in known.iter().flat_map(|it| self.room.streams(it)) {
-                if !recorded.contains(&stream) {
+            for (stream, origin) in known.iter().flat_map(|it| self.room.streams(it)) {
+                if !recorded.contains(&stream) && !self.is_later(&stream, origin.generation) {
                     let task = tasks.spawn(self.clone().record_stream(stream.clone()));
                     names.insert(task.id(), stream);
                 }
@@ -188,6 +188,11 @@ impl Capture {
                 },
             };
             match (event, &mut current) {
+                (Some(Event::Begin { generation, .. }), _)
+                    if self.is_later(&stream, generation) =>
+                {
+                    break;
+                }
                 (
                     Some(Event::Begin {
                         generation,
@@ -235,6 +240,15 @@ impl Capture {
                 _ = is_over => {}
             }
         }
+    }
+
+    /// Whether a stream began after the recording's end, as that of the next class does.
+    fn is_later(&self, stream: &Stream, generation: Generation) -> bool {
+        let (state, end) = (self.room.state().borrow().clone(), *self.end.borrow());
+        let mut claims = state.iter().flat_map(|it| &it.streams);
+        let claim = claims.find(|it| it.stream == stream.as_str() && it.generation == generation.0);
+        (claim.zip(end.and_then(|it| it.at_ms)))
+            .is_some_and(|(claim, at_ms)| claim.claimed_ms > at_ms)
     }
 
     async fn finish(

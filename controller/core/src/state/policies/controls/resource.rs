@@ -91,7 +91,7 @@ pub struct Control {
     pub ended_ms: u64,
     /// When it was last created or ended, also if it was so already.
     pub decided_ms: u64,
-    /// The time of the last end that was recorded only after a later decision. It has closed nothing, but its class is over.
+    /// The time of the last end that was recorded only when the next class had streams. It has changed nothing, but its class is over.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overtaken_ms: Option<u64>,
     /// It refuses participants until then.
@@ -178,6 +178,9 @@ impl Control {
         if state.decided_ms > self.decided_ms.max(self.created_ms) {
             self.decided_ms = state.decided_ms;
             self.dispatches.clear();
+        } else if state.ended_ms > self.ended_ms && self.is_created() {
+            // An end that is recorded after the next creation does not undo that.
+            self.created_ms = state.decided_ms.max(state.ended_ms + 1);
         }
         (self.ended_ms, self.closed_until_ms) = (state.ended_ms, state.closed_until_ms);
         let stopped = state.stopped.into_iter().filter_map(|it| {
@@ -416,6 +419,20 @@ mod tests {
             room.state().stopped[0].decisions,
             [Decision { matter: 5, ..ban }]
         );
+    }
+
+    #[test]
+    fn an_end_from_before_the_last_creation_leaves_the_room_created() {
+        let mut room = Control {
+            created_ms: 1,
+            decided_ms: 9,
+            ..Control::default()
+        };
+        room.set_state(RoomControl {
+            ended_ms: 5,
+            ..room.state()
+        });
+        assert_eq!((room.ended_ms, room.created_ms), (5, 9));
     }
 
     #[test]
