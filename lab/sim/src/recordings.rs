@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 
 use longspan_core::state::query;
 use longspan_platform::{
-    jobs::placement::{Edge, Edges},
+    jobs::{
+        Absent,
+        placement::{Edge, Edges},
+    },
     recordings::recording::{Facts, Progress, Recording},
 };
 use longspan_proto::control::{JobStatus, JobStatuses, job::Task};
@@ -22,7 +25,7 @@ impl Recordings {
         let Some(state) = world.leader_state() else {
             return self.0.values();
         };
-        let (now_ms, down) = (world.control_time().unix_ms, &query::down_edges(state));
+        let (now_ms, absent) = (world.control_time().unix_ms, &Absent::of(state));
         let edges = &mut Edges::from_iter(query::job_edges(state).into_iter().map(|info| {
             let edge = Edge {
                 is_lost: info.conn.is_none(),
@@ -68,7 +71,7 @@ impl Recordings {
                 now_ms,
                 room,
                 edges,
-                down,
+                absent,
                 webhooks: &[],
             });
         }

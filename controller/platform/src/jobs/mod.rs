@@ -6,6 +6,7 @@ mod board;
 pub mod placement;
 mod reconciler;
 
+pub use self::reconciler::Absent;
 pub(crate) use self::{
     board::Board,
     reconciler::{AnyFeature, Feature, NEW_LEADER, Outcome, Reconciler, Round, WORKING, Work},

@@ -79,12 +79,31 @@ pub trait Feature: Sync {
     fn report(&self, working: &[(Arc<Self::Work>, Option<RoomActivity>)]);
 }
 
+/// The edges that have stopped or are out of contact.
+#[derive(Debug, Default)]
+pub struct Absent {
+    /// See [`query::down_edges`].
+    pub down: BTreeSet<NodeId>,
+    /// See [`query::handed_over`].
+    pub handed_over: BTreeSet<String>,
+}
+
+impl Absent {
+    /// As of now.
+    pub fn of(state: &State) -> Absent {
+        Absent {
+            down: query::down_edges(state),
+            handed_over: query::handed_over(state),
+        }
+    }
+}
+
 /// What holds for one feature during one round.
 pub struct Round {
     /// This controller has just been elected, and edges may not have reached it yet.
     pub is_new_leader: bool,
-    /// See [`query::down_edges`].
-    pub down: Arc<BTreeSet<NodeId>>,
+    /// The edges that take no jobs.
+    pub absent: Arc<Absent>,
     /// Present if the feature [has secrets](Feature::has_secrets).
     pub cipher: Option<Cipher>,
 }
@@ -99,7 +118,7 @@ pub trait AnyFeature: Sync {
         &'a self,
         cx: &'a Context,
         is_new_leader: bool,
-        down: Arc<BTreeSet<NodeId>>,
+        absent: Arc<Absent>,
     ) -> BoxFuture<'a, Result<Outcome, Error>>;
     fn deliveries<'a>(&'a self, cx: &'a Context, webhooks: &'a Webhooks) -> Vec<Delivery<'a>>;
     fn clear_gauges(&self);
@@ -133,13 +152,13 @@ impl Reconciler<'_> {
     /// Returns whether a feature is busy. An edge stops every job that it is not sent, so nothing is sent unless all
     /// are known.
     async fn round(&self, is_new_leader: bool) -> Result<bool, Error> {
-        let look = |state: &State| (query::job_edges(state), Arc::new(query::down_edges(state)));
-        let (edges, down) = self.cx.backbone.inspect(look).await?;
+        let look = |state: &State| (query::job_edges(state), Arc::new(Absent::of(state)));
+        let (edges, absent) = self.cx.backbone.inspect(look).await?;
         self.board.set_edges(edges);
         let (mut wanted, mut is_any_busy) = (BTreeMap::<_, Vec<_>>::new(), false);
         for feature in self.features {
             let (jobs, is_busy) = feature
-                .reconcile(self.cx, is_new_leader, down.clone())
+                .reconcile(self.cx, is_new_leader, absent.clone())
                 .await?;
             for (edge, job) in jobs {
                 wanted.entry(edge).or_default().push(job);
@@ -176,7 +195,7 @@ impl<F: Feature> AnyFeature for F {
         &'a self,
         cx: &'a Context,
         is_new_leader: bool,
-        down: Arc<BTreeSet<NodeId>>,
+        absent: Arc<Absent>,
     ) -> BoxFuture<'a, Result<Outcome, Error>> {
         async move {
             let working = self
@@ -192,7 +211,7 @@ impl<F: Feature> AnyFeature for F {
             };
             let round = Round {
                 is_new_leader,
-                down,
+                absent,
                 cipher,
             };
             let is_busy = !working.is_empty();

@@ -99,7 +99,7 @@ impl Recordings {
                 now_ms: unix_ms(),
                 room: &RoomActivity::default(),
                 edges,
-                down: &Default::default(),
+                absent: &Default::default(),
                 webhooks: &[],
             };
             for (id, edge) in edges.iter().filter(|(_, edge)| !edge.is_lost) {
@@ -191,12 +191,12 @@ impl Recordings {
             };
             let webhooks = &self.webhooks.ids(&name.tenant)?;
             self.board.edges(|edges| {
-                let down = &Default::default();
+                let absent = &Default::default();
                 let facts = &Facts {
                     now_ms,
                     room,
                     edges,
-                    down,
+                    absent,
                     webhooks,
                 };
                 match source {

@@ -8,7 +8,10 @@ use longspan_proto::{
 };
 
 use super::recording::{Confirmation, Facts, Recording};
-use crate::{jobs::placement::Edges, stores::moves::GONE_MS};
+use crate::{
+    jobs::{Absent, placement::Edges},
+    stores::moves::GONE_MS,
+};
 
 /// For this long after the end, in ms, the room's users are still those of the recorded class.
 const SAME_CLASS_MS: u64 = 10_000;
@@ -20,7 +23,7 @@ impl Recording {
             now_ms,
             room,
             edges,
-            down,
+            absent: Absent { down, handed_over },
             ..
         } = *facts;
         let (it, job) = (&self.progress, self.confirmation_id());
@@ -42,12 +45,13 @@ impl Recording {
         }
         for id in Vec::from_iter(self.awaited().cloned()) {
             let edge = edges.get(&id);
-            if let Some(status) = edge
+            let status = edge
                 .filter(|edge| edge.is_present())
-                .and_then(|edge| edge.status(&job))
-            {
+                .and_then(|edge| edge.status(&job));
+            if status.is_some() || handed_over.contains(id.as_str()) {
+                let published = status.iter().flat_map(|it| &it.published);
                 // The controller has the claims of those that continue.
-                for publication in status.published.iter().filter(|it| it.end_ms > 0) {
+                for publication in published.filter(|it| it.end_ms > 0) {
                     let (edge, publication) = (id.to_string(), Some(publication.clone()));
                     self.merge_publication(&id, &SeenPublication { edge, publication });
                 }

@@ -160,7 +160,7 @@ impl Feature for Recordings {
                 now_ms,
                 room,
                 edges,
-                down: &round.down,
+                absent: &round.absent,
                 webhooks,
             };
             recording.advance(&facts);

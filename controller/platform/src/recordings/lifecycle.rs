@@ -8,8 +8,6 @@
 //! | any of these | a request, retention, an erasure | `Deleting` |
 //! | `Deleting` | the worker is done, or no edge has the directory | `Deleted` |
 
-use std::collections::BTreeSet;
-
 use longspan_api::RoomEventType;
 use longspan_core::state::{UNKNOWN_FOR, jobs::RoomActivity};
 
@@ -212,7 +210,7 @@ impl Recording {
             now_ms,
             room,
             edges,
-            down: &BTreeSet::new(),
+            absent: &Default::default(),
             webhooks,
         };
         self.fail(&facts, why);

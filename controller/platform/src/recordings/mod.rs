@@ -316,7 +316,7 @@ impl Recordings {
                     now_ms,
                     room,
                     edges,
-                    down: &Default::default(),
+                    absent: &Default::default(),
                     webhooks,
                 };
                 let new = plan(&all, &stores, name, &suffix, author, due_ms, &facts)?;

@@ -94,7 +94,9 @@ impl Recording {
         let mut last = all.filter(|known| streams.insert(&known.publication.stream));
         last.any(|known| {
             known.awaits_report()
-                && (facts.edges.contains_key(&known.edge) || facts.down.contains(&known.edge))
+                && !facts.absent.handed_over.contains(known.edge.as_str())
+                && (facts.edges.contains_key(&known.edge)
+                    || facts.absent.down.contains(&known.edge))
         })
     }
 

@@ -156,7 +156,8 @@ impl Recording {
             let has_uploaded = self
                 .recorder_status(recorder, facts.edges)
                 .is_some_and(|it| it.is_done);
-            let is_gone = facts.now_ms > recorder.until_ms + GONE_MS;
+            let is_gone = facts.now_ms > recorder.until_ms + GONE_MS
+                || facts.absent.handed_over.contains(recorder.edge.as_str());
             if recorder.until_ms > 0 && !recorder.is_done && (has_uploaded || is_gone) {
                 self.progress.recorders[at].is_done = true;
                 has_more |= has_uploaded;

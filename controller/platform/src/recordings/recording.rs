@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::jobs::WORKING;
 use longspan_api::{RecordingState, RoomEventType};
 use longspan_proto::{
     control::Publication,
@@ -15,7 +14,7 @@ use longspan_store::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    jobs::placement::Edges,
+    jobs::{Absent, WORKING, placement::Edges},
     stores::moves::{Move, Worker},
 };
 use longspan_core::state::jobs::RoomActivity;
@@ -348,8 +347,8 @@ pub struct Facts<'a> {
     pub room: &'a RoomActivity,
     /// All edges.
     pub edges: &'a Edges,
-    /// Those without a lease, which may still run.
-    pub down: &'a BTreeSet<NodeId>,
+    /// Those that are down, and may still run unless they have handed over.
+    pub absent: &'a Absent,
     /// The IDs of the tenant's webhooks.
     pub webhooks: &'a [String],
 }

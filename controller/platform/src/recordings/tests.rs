@@ -33,7 +33,7 @@ struct World {
     now_ms: u64,
     room: RoomActivity,
     edges: Edges,
-    down: BTreeSet<NodeId>,
+    absent: crate::jobs::Absent,
     recording: Recording,
     /// What the last manifest was written from.
     finished: StoredRecording,
@@ -51,7 +51,7 @@ impl World {
                 ..RoomActivity::default()
             },
             edges: test_edges(),
-            down: BTreeSet::new(),
+            absent: Default::default(),
             recording: decode(stored).unwrap(),
             finished: StoredRecording::default(),
         }
@@ -65,7 +65,7 @@ impl World {
                 now_ms: self.now_ms,
                 room: &self.room,
                 edges: &self.edges,
-                down: &self.down,
+                absent: &self.absent,
                 webhooks: &["wh".into()],
             });
             let mut jobs = self.recording.jobs(None);
@@ -110,7 +110,7 @@ impl World {
         let mut world = World::new();
         world.publish_briefly(1, "e0");
         let (id, edge) = world.edges.pop_first().unwrap();
-        world.down.insert(id);
+        world.absent.down.insert(id);
         let expired_ms = world.now_ms + STEP_MS;
         world.run(UNKNOWN_MS / 2);
         assert_eq!(world.recording.state(), RecordingState::Recording);
@@ -231,7 +231,7 @@ fn it_outlasts_a_short_break_and_a_failover_and_ends_where_the_room_became_empty
 #[test]
 fn a_class_that_ends_behind_a_closed_border_is_recorded_to_its_end() {
     let (mut world, edge, expired_ms) = World::partitioned();
-    world.down.clear();
+    world.absent.down.clear();
     world.edges.insert(edge.info.id.clone(), edge);
     world.run(5_000);
     assert_eq!(world.recording.state(), RecordingState::Recording);
@@ -262,7 +262,7 @@ fn the_wait_for_a_publishers_edge_ends_in_time_with_its_removal_or_with_a_succes
     assert_eq!(world.recording.progress.ended_ms, expired_ms);
 
     let (mut world, _, expired_ms) = World::partitioned();
-    world.down.clear();
+    world.absent.down.clear();
     world.run(STEP_MS);
     assert_eq!(world.recording.progress.ended_ms, expired_ms);
 
@@ -474,7 +474,7 @@ fn a_tenant_with_a_thousand_exports_does_not_hold_up_another() {
             now_ms: 9_000,
             room: &room,
             edges: &edges,
-            down: &BTreeSet::new(),
+            absent: &Default::default(),
             webhooks: &[],
         };
         Arc::make_mut(recording).advance_export(&facts, Some(&edge));

@@ -22,7 +22,7 @@ use self::table::{Facts, Table};
 use crate::{
     Error,
     context::Context,
-    jobs::{AnyFeature, Board, NEW_LEADER, Outcome},
+    jobs::{Absent, AnyFeature, Board, NEW_LEADER, Outcome},
     secrets::random,
     webhooks::{Delivery, Webhooks},
 };
@@ -88,7 +88,7 @@ impl AnyFeature for Transcodes {
         &'a self,
         _: &'a Context,
         _: bool,
-        _: Arc<BTreeSet<NodeId>>,
+        _: Arc<Absent>,
     ) -> BoxFuture<'a, Result<Outcome, Error>> {
         let jobs = self
             .board

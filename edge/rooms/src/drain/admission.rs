@@ -100,6 +100,11 @@ impl AdmissionPolicy {
         self.will_stop
     }
 
+    /// False once its stop is announced, unless a load balancer would send them here again.
+    pub fn takes_publishers(&self) -> bool {
+        !self.will_stop || self.has_balancer()
+    }
+
     /// Whether a load balancer has been sending users to it.
     pub fn has_balancer(&self) -> bool {
         self.balancer.is_some() || self.assumed.is_some()
@@ -145,6 +150,16 @@ mod tests {
 
     fn left(seconds: u64) -> Option<Duration> {
         Some(Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn an_edge_that_will_stop_takes_publishers_only_behind_a_load_balancer() {
+        let mut policy = AdmissionPolicy::default();
+        assert!(policy.takes_publishers());
+        policy.announce_stop(at(1));
+        assert!(!policy.takes_publishers());
+        policy.assume_balancer(Duration::from_secs(5));
+        assert!(policy.takes_publishers());
     }
 
     #[test]

@@ -178,6 +178,15 @@ impl Admission {
         Err(GoingAway { alternatives })
     }
 
+    /// The same for a publisher, whose stream would end before a recorder has it if the edge is about to stop.
+    pub fn admit_publisher(&self, protocol: Protocol) -> Result<(), GoingAway> {
+        if !self.policy.lock().takes_publishers() {
+            let alternatives = self.urls(protocol.url);
+            return Err(GoingAway { alternatives });
+        }
+        self.admit(protocol)
+    }
+
     /// HTTP URLs of other edges, the nearest first.
     pub fn alternatives(&self) -> Vec<String> {
         self.urls(|edge| &edge.http_url)

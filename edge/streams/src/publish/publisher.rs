@@ -92,7 +92,7 @@ impl Streams {
         Box::pin(async move {
             let (stream, protocol) = (permit.stream(Verb::Publish)?, permit.protocol);
             let rights = rights(&permit, options.source)?;
-            self.rooms.admission.admit(protocol)?;
+            self.rooms.admission.admit_publisher(protocol)?;
             self.admit_unless_saturated(&permit)?;
             let room = self.rooms.get(&permit.access.room)?;
             let identity = permit.access.identity.clone();

@@ -49,7 +49,7 @@ impl Streams {
                 return Ok(Admitted::Claimed(Box::new(publisher)));
             }
             rights(&permit, options.source)?;
-            self.rooms.admission.admit(permit.protocol)?;
+            self.rooms.admission.admit_publisher(permit.protocol)?;
             self.admit_unless_saturated(&permit)?;
             if options.reconnects {
                 let (stream, room) = (

@@ -27,6 +27,8 @@ struct Recording {
     /// Its frames' positions in the clip.
     frames: Vec<usize>,
     gaps: Vec<Range<u64>>,
+    /// One of them is a time in which no recorder followed the messages.
+    may_lack_chat: bool,
     chat: String,
 }
 
@@ -147,7 +149,7 @@ fn incomplete(
         .during(held.time.clone())
         .any(|fault| matches!(fault, Fault::Kill(node) if !node.contains("relay")));
     if items(&recording.details["problems"]).is_empty()
-        || !(lacks_frames || has_crash)
+        || !(lacks_frames || recording.may_lack_chat || has_crash)
         || !recording.gaps.iter().chain([&held.time]).all(is_explained)
     {
         comparison.add(format!(
@@ -183,6 +185,7 @@ impl Recording {
             details: details.clone(),
             frames: Vec::new(),
             gaps: Vec::new(),
+            may_lack_chat: false,
             chat: String::new(),
         };
         if details["state"] == "ready" {
@@ -193,6 +196,9 @@ impl Recording {
             let time =
                 |gap: &Value| gap["start_ms"].as_u64().unwrap()..gap["end_ms"].as_u64().unwrap();
             recording.gaps = items(&manifest["gaps"]).iter().map(time).collect();
+            recording.may_lack_chat = items(&manifest["gaps"])
+                .iter()
+                .any(|gap| gap["stream"].is_null());
             recording.chat = get(format!("{link}chat.txt")).await;
             let (_, listing, _) =
                 process::run(hashing(format!("{link}streams/teacher/download.mp4")).arg("-"));

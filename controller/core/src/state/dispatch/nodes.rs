@@ -153,6 +153,10 @@ impl State {
             } => self.watch(&id, room, (viewers, members), held),
             NodeMessage::HandedOver => {
                 self.nodes.handed_over(&id);
+                let rooms = self.nodes.get(&id).map(|node| node.rooms.clone());
+                for room in rooms.iter().flatten() {
+                    self.unwatch(&id, room);
+                }
                 self.sync(&id);
             }
             NodeMessage::Unwatch(room) => self.unwatch(&id, &room),

@@ -228,6 +228,13 @@ fn nobody_waits_for_an_edge_that_has_handed_over() {
         if has_handed_over {
             world.receive(sg, NodeMessage::HandedOver);
         }
+        let state = &world.controllers[0].state;
+        let served = &state
+            .nodes
+            .get(&"sg-edge-1".parse().unwrap())
+            .unwrap()
+            .rooms;
+        assert_eq!(served.is_empty(), has_handed_over);
         world.input(0, Input::Disconnected(sg));
         world.advance_with_heartbeats(&[relay, hk], 20);
         assert_eq!(

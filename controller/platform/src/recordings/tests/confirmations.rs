@@ -11,7 +11,7 @@ fn finished() -> (World, Edge) {
     world.room.occupied = ["e0".parse().unwrap(), id.clone()].into();
     world.run(5_000);
     let edge = world.edges.remove(&id).unwrap();
-    world.down.insert(id);
+    world.absent.down.insert(id);
     world.run(5_000);
     world.room.ended_ms = world.now_ms;
     world.run(5_000);
@@ -39,7 +39,7 @@ fn it_is_complete_only_after_a_finish_with_what_that_edge_has_published() {
             ..Publication::default()
         },
     );
-    world.down.clear();
+    world.absent.down.clear();
     world.edges.insert(id.clone(), edge.clone());
     let (_, job) = world.recording.witness_jobs(&world.edges).remove(0);
     edge.report.as_mut().unwrap().jobs = vec![JobStatus {
@@ -60,13 +60,21 @@ fn it_is_complete_only_after_a_finish_with_what_that_edge_has_published() {
 }
 
 #[test]
+fn an_edge_that_has_handed_over_need_not_confirm() {
+    let (mut world, _) = finished();
+    world.absent.handed_over.insert(STUDENTS.into());
+    world.run(2_000);
+    assert!(world.recording.is_complete() && !world.finished.is_in_doubt);
+}
+
+#[test]
 fn a_removal_or_a_week_end_the_wait_and_leave_it_incomplete() {
     for is_removed in [true, false] {
         let (mut world, _) = finished();
         world.recording.progress.events.clear();
         assert!(world.recording.has_work());
         match is_removed {
-            true => world.down.clear(),
+            true => world.absent.down.clear(),
             false => world.now_ms += GONE_MS,
         }
         world.run(2_000);

@@ -35,7 +35,7 @@ impl World {
             now_ms: self.now_ms,
             room: &self.room,
             edges: &self.edges,
-            down: &self.down,
+            absent: &self.absent,
             webhooks: &["wh".into()],
         };
         let edge = edge.parse().unwrap();
