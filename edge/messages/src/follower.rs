@@ -75,6 +75,11 @@ impl Follower {
         }
     }
 
+    /// Returns when [`next`](Self::next) has at hand all that the log has now. Waits while the log is out of reach.
+    pub async fn catch_up(&self) {
+        self.hub.catch_up().await;
+    }
+
     /// The state now, which may be ahead of the messages that were read.
     pub fn snapshot(&self) -> Snapshot {
         self.hub.view(|view| Snapshot {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use longspan_clock::unix_ms;
 use longspan_media::recording::{Cutter, Segment};
 use longspan_messages::{
@@ -25,7 +26,7 @@ use serde_json::json;
 use tokio::{
     sync::watch,
     task::{JoinSet, spawn_blocking},
-    time::{Instant, interval, sleep, sleep_until},
+    time::{Instant, interval, sleep, sleep_until, timeout},
 };
 
 use crate::{
@@ -51,6 +52,9 @@ const SNAPSHOT_PAGES: u64 = 5;
 const LINGER: Duration = Duration::from_millis(600);
 /// The same for a stream that is behind: until its publisher's edge would have replaced stalled video.
 const LINGER_BEHIND: Duration = Duration::from_secs(6);
+
+/// How long the room's log has at the end to confirm that all messages have come.
+const LOG_AWAITED: Duration = Duration::from_secs(2);
 
 /// The end of a capture.
 #[derive(Debug, Clone, Copy)]
@@ -103,9 +107,9 @@ impl Buffer {
 }
 
 impl Capture {
-    /// Returns when all is in the spool, after [`Capture::end`] is set.
-    pub async fn run(self: &Arc<Self>, follower: Follower) {
-        tokio::join!(self.follow_streams(), self.record_messages(follower));
+    /// Returns when all is in the spool, after [`Capture::end`] is set. False if the room's log may have further messages.
+    pub async fn run(self: &Arc<Self>, follower: Follower) -> bool {
+        tokio::join!(self.follow_streams(), self.record_messages(follower)).1
     }
 
     async fn ended(&self) -> End {
@@ -272,19 +276,19 @@ impl Capture {
         self.push(entry, segment.data).await;
     }
 
-    async fn record_messages(&self, mut follower: Follower) {
+    async fn record_messages(&self, mut follower: Follower) -> bool {
         let (mut buffer, mut ticks) = (Buffer::default(), interval(TICK));
         let mut snapshot_due_ms = 0;
         let ended = self.lingered();
         tokio::pin!(ended);
-        self.mark(Some(unix_ms())).await;
+        self.mark(unix_ms()).await;
         loop {
             tokio::select! {
                 biased;
                 end = &mut ended => {
                     self.flush(&mut buffer).await;
-                    let is_connected = self.streams.node.ready().is_ok();
-                    return self.mark(end.at_ms.filter(|_| is_connected)).await;
+                    let Some(at_ms) = end.at_ms else { return true };
+                    return self.complete_messages(follower, at_ms, LOG_AWAITED).await;
                 }
                 _ = ticks.tick() => self.flush(&mut buffer).await,
                 followed = follower.next() => {
@@ -306,9 +310,44 @@ impl Capture {
         }
     }
 
-    async fn mark(&self, at_ms: Option<u64>) {
+    /// Stores the messages that are left, and marks that there are no others. Returns false if the log does not answer in time.
+    pub async fn complete_messages(
+        &self,
+        mut follower: Follower,
+        ended_ms: u64,
+        patience: Duration,
+    ) -> bool {
+        if timeout(patience, follower.catch_up()).await.is_err() {
+            return false;
+        }
+        let (mut buffer, mut is_reset) = (Buffer::default(), false);
+        while let Some(followed) = follower.next().now_or_never() {
+            let Followed::Messages(messages) = followed else {
+                is_reset = true;
+                continue;
+            };
+            let is_own =
+                |it: &&Arc<Message>| (self.started_ms..=ended_ms).contains(&it.message().at);
+            messages
+                .iter()
+                .filter(is_own)
+                .for_each(|it| buffer.push(it));
+            if buffer.lines.len() >= MAX_BUFFERED {
+                self.flush(&mut buffer).await;
+            }
+        }
+        self.flush(&mut buffer).await;
+        // A later state may be that of the next class.
+        if is_reset && follower.snapshot().at <= ended_ms {
+            self.snapshot(&follower).await;
+        }
+        self.mark(ended_ms).await;
+        true
+    }
+
+    async fn mark(&self, at_ms: u64) {
         let buffer = Buffer {
-            times: at_ms.map(|at_ms| (at_ms, at_ms)),
+            times: Some((at_ms, at_ms)),
             ..Buffer::default()
         };
         self.store_messages(buffer, false).await;

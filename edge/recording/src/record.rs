@@ -7,7 +7,7 @@ use longspan_jobs::Job;
 use longspan_proto::{
     backoff::Backoff,
     control::{RoomState, job::Task},
-    ids::{RoomName, Tenant},
+    ids::{NameError, NodeId, RoomName, Tenant},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -25,6 +25,8 @@ use crate::{
 const MAX_LENGTH: Duration = Duration::from_secs(24 * 3_600);
 /// A recorder counts as failing for this long after it has lost something.
 const LOSS_REPORTED: Duration = Duration::from_secs(10);
+/// How long the room's log is waited for after an outage.
+const LOG_AWAITED: Duration = Duration::from_secs(30);
 /// How long a job that resumes waits for a controller at least, whatever the clock says.
 const LAST_CHANCE: Duration = Duration::from_secs(3_600);
 
@@ -51,8 +53,15 @@ impl Recorder {
         // The room is released with the capture, which may be long before the upload.
         let capturing = capture.as_ref().map(Arc::downgrade).unwrap_or_default();
         let receive = async {
-            if let Some(capture) = capture {
-                tokio::join!(self.capture(job, &capture), self.end(job, &capture));
+            let has_all_messages = match capture {
+                Some(capture) => {
+                    tokio::join!(self.capture(job, &capture), self.end(job, &capture)).0
+                }
+                None => false,
+            };
+            if !has_all_messages {
+                let fetched = self.fetch_messages(job, &spool);
+                self.streams.stop.run_until_cancelled(fetched).await;
             }
             captured.notify_one();
         };
@@ -92,8 +101,7 @@ impl Recorder {
     /// Without a capture if the recording has ended: then only the spool of an earlier run is left.
     async fn open(&self, job: &Job) -> Result<(Arc<Spool>, Option<Arc<Capture>>), String> {
         let recording = recording(job);
-        let name = |why: longspan_proto::ids::NameError| why.to_string();
-        let id = longspan_proto::ids::NodeId::new(&recording.id).map_err(name)?;
+        let id = NodeId::new(&recording.id).map_err(|why| why.to_string())?;
         let spools = self.spools.clone()?;
         let spool = blocking(move || Ok(spools.spool(&id))).await;
         let spool = spool.map_err(|why| why.to_string())?;
@@ -106,11 +114,17 @@ impl Recorder {
         if recording.ended_ms > 0 || job.report().is_some_and(|it| it.ended_ms > 0) {
             return Ok((spool, None));
         }
+        let capture = self.new_capture(job, &spool)?;
+        Ok((spool, Some(Arc::new(capture))))
+    }
+
+    fn new_capture(&self, job: &Job, spool: &Arc<Spool>) -> Result<Capture, String> {
+        let (recording, name) = (recording(job), |why: NameError| why.to_string());
         let room = RoomName {
             tenant: Tenant::new(&recording.tenant).map_err(name)?,
             room: recording.room.parse().map_err(name)?,
         };
-        let capture = Capture {
+        Ok(Capture {
             room: self
                 .streams
                 .rooms
@@ -121,8 +135,23 @@ impl Recorder {
             started_ms: recording.started_ms,
             end: watch::Sender::new(None),
             loss: Default::default(),
-        };
-        Ok((spool, Some(Arc::new(capture))))
+        })
+    }
+
+    /// Reads the messages of a recording that has ended while the room's log was out of reach, once a controller is back.
+    /// If that fails, its end has a gap.
+    async fn fetch_messages(&self, job: &Job, spool: &Arc<Spool>) {
+        job.assigned().await;
+        job.wait_for(has_ended).await;
+        let recording = recording(job);
+        if !recording.continues
+            && let Ok(capture) = self.new_capture(job, spool)
+        {
+            let follower = self.messages.follow(capture.room.clone());
+            capture
+                .complete_messages(follower, recording.ended_ms, LOG_AWAITED)
+                .await;
+        }
     }
 
     /// Returns false if the edge stops, or no controller has wanted the spool in time.
@@ -141,7 +170,8 @@ impl Recorder {
     }
 
     /// An unassigned job begins only when users are shown its recording, which may have ended while the edge was down.
-    async fn capture(&self, job: &Job, capture: &Arc<Capture>) {
+    /// Returns whether it has all messages.
+    async fn capture(&self, job: &Job, capture: &Arc<Capture>) -> bool {
         if !job.is_assigned() {
             let (id, mut state, mut end) = (
                 recording(job).id,
@@ -153,17 +183,17 @@ impl Recorder {
                 control.is_some_and(|control| control.recording == id)
             };
             tokio::select! {
-                _ = end.wait_for(Option::is_some) => return,
+                _ = end.wait_for(Option::is_some) => return false,
                 _ = state.wait_for(is_shown) => {}
                 () = job.assigned() => {}
             }
             if recording(job).ended_ms > 0 {
-                return;
+                return false;
             }
         }
         capture
             .run(self.messages.follow(capture.room.clone()))
-            .await;
+            .await
     }
 
     /// Ends the capture when it is time.

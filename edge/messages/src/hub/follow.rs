@@ -8,7 +8,7 @@ use longspan_proto::{
 };
 use longspan_relay::{forward::LocalEvent, node::RoomView};
 use longspan_roomlog::MESSAGES_PER_GROUP;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Hub;
 use crate::{
@@ -38,6 +38,24 @@ impl Hub {
                 () = self.unloaded.notified() => {}
                 () = follow => {}
             }
+        }
+    }
+
+    /// Returns when the view has all that the log has now. Waits while no leader answers.
+    pub async fn catch_up(&self) {
+        let mut leaders = self.leader.subscribe();
+        loop {
+            let leader = leaders.borrow_and_update().clone();
+            if let Some(leader) = leader
+                && let Ok((log, newest)) = leader.fetch_state(&self.node, self.room()).await
+            {
+                let has_all = |view: &View| view.is_of(log) && view.seq() >= newest.seq;
+                tokio::select! {
+                    () = self.wait_for(self.follow(), has_all) => return,
+                    _ = leaders.changed() => continue,
+                }
+            }
+            let _ = timeout(LONGEST_PAUSE, leaders.changed()).await;
         }
     }
 
