@@ -167,7 +167,7 @@ impl Register {
             && match event.ends {
                 false => {
                     self.lost.contains(&event.edge)
-                        && (self.class_ms..end.at_ms).contains(&event.at_ms)
+                        && (self.class_ms..=end.at_ms).contains(&event.at_ms)
                 }
                 true => self
                     .visitors
@@ -374,7 +374,7 @@ mod tests {
             (10, "", "", 10),
             (10, "ann", "", 10),
             (10, "ann", "edge_lost", 15),
-            (10, "", "ended", 30),
+            (10, "", "ended", 15),
             (15, "", "", 15),
             (15, "ann", "", 15),
             (15, "ann", "left", 32),

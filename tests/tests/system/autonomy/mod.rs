@@ -1,5 +1,6 @@
 //! A school day in a country that is cut off from the controller. `dev/soak autonomy` runs it at full length.
 
+mod chat;
 mod class;
 pub mod comparison;
 mod country;
