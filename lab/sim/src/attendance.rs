@@ -260,9 +260,7 @@ impl World {
                 (room.clone(), register.class_ms),
                 self.leader_state().expect("it leads"),
             );
-            let is_due = self.records.classes.get(&key).is_none_or(|(end, _)| {
-                register.is_amended && end.unreported.keys().any(|it| end.awaits_attendance(it))
-            });
+            let is_due = !self.records.classes.contains_key(&key) || register.is_amended();
             let Some(ended_ms) = register
                 .end
                 .as_ref()
@@ -308,21 +306,17 @@ impl World {
             .iter_mut()
             .filter(|(key, _)| key.0 == *room)
         {
-            let first = registers.iter().position(|it| it.class_ms == *class_ms);
             let awaited = reported.iter().filter(|edge| end.awaits_attendance(edge));
-            let (registers, awaited) = (
-                &registers[first.unwrap_or(registers.len())..],
-                awaited.cloned().collect(),
-            );
-            end.confirm(&register::confirmations(registers, *class_ms, end, awaited));
+            let awaited = awaited.cloned().collect();
+            end.confirm(&register::confirmations(
+                &registers, *class_ms, end, awaited,
+            ));
         }
     }
 
     fn registers(&self, room: &RoomName) -> Vec<Register> {
-        let mut registers = Vec::new();
-        for event in self.records.journals[room].journal.events_after(0) {
-            register::add(&mut registers, event.clone());
-        }
+        let events = self.records.journals[room].journal.events_after(0);
+        let mut registers = register::registers_of(events.cloned().collect());
         registers.retain(|it| !it.is_void());
         registers
     }

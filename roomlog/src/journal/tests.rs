@@ -520,7 +520,7 @@ fn a_track_ends_with_its_description_and_leaves_no_attendee() {
     };
     let session = session_id(&report.session);
     journal.report(1_000, report);
-    journal.lose(20_000, session);
+    journal.lose(20_000, session, false);
     let end = journal.events.back().unwrap();
     assert_eq!((end.ends, &end.livekit[..]), (true, &b"track"[..]));
     assert_eq!((journal.attendees.len(), journal.attendee_bytes), (0, 0));

@@ -36,7 +36,7 @@ async fn registers(
     room: &RoomName,
     mut after: u64,
 ) -> Result<(Vec<Register>, u64), Error> {
-    let mut registers = Vec::new();
+    let mut events = Vec::new();
     loop {
         let page = JournalPage {
             after,
@@ -47,11 +47,10 @@ async fn registers(
             .query_group(group, Some(room), Request::Journal(page))
             .await?;
         let moved = || Error::Unavailable(format!("room {room} has just been moved"));
-        for event in reply.journal.ok_or_else(moved)?.events {
-            after = event.seq;
-            register::add(&mut registers, event);
-        }
+        events.extend(reply.journal.ok_or_else(moved)?.events);
+        after = events.last().map_or(after, |last| last.seq);
         if !reply.has_more {
+            let mut registers = register::registers_of(events);
             registers.retain(|register| register.class_ms > 0);
             return Ok((registers, after));
         }
@@ -86,7 +85,7 @@ impl Classes {
         {
             (found, last_seq) = registers(logs, group, room, 0).await?;
         }
-        found.retain(|it| it.last_seq > after && !it.is_void());
+        found.retain(|it| it.last_seq.max(it.amended_seq) > after && !it.is_void());
         let last_seq = last_seq.max(after);
         for scope in pending {
             let is_covered = |register: &Register| register.class_ms < scope.before_ms;
@@ -159,7 +158,10 @@ impl Classes {
             let known = running
                 .iter()
                 .find(|class| class.started_ms == register.class_ms);
-            let is_old = register.end.as_ref().is_some_and(|end| end.seq <= cursor);
+            let is_old = register
+                .end
+                .as_ref()
+                .is_some_and(|end| end.seq.max(register.amended_seq) <= cursor);
             if (is_old && known.is_none()) || (register.end.is_none() && known.is_some()) {
                 continue;
             } else if register.end.is_some() && !register.is_complete {
@@ -218,7 +220,7 @@ impl Classes {
         register: Register,
     ) -> Result<(), Error> {
         let (id, mut lists) = (class_id(&class.name(), class.started_ms), Vec::new());
-        let (is_new, is_amended) = (class.end.is_none(), register.is_amended);
+        let (is_new, is_amended) = (class.end.is_none(), register.is_amended());
         let witnesses = self.witnesses(&class, &register).await?;
         if let Some((mut end, visitors)) = register.finish(&witnesses) {
             if is_new {
@@ -260,7 +262,7 @@ impl Classes {
             let mut class = class.clone();
             match (before.filter(|end| end.reason != LOST), &mut class.end) {
                 (None, _) => {}
-                (Some(mut before), Some(new)) if is_amended && !before.is_settled => {
+                (Some(mut before), Some(new)) if is_amended => {
                     before.amend(new);
                     *new = before;
                 }

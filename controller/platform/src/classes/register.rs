@@ -31,8 +31,8 @@ pub struct Register {
     pub is_complete: bool,
     /// The event that ends it.
     pub end: Option<RoomEvent>,
-    /// It has visits that were reported after its end, or may be.
-    pub is_amended: bool,
+    /// The number of the last event that was reported after its end, or that may be corrected then; 0: there is none.
+    pub amended_seq: u64,
     /// Some visits among its events belong to an earlier class.
     has_lent: bool,
     /// The edges in its events, each with the time of its earliest join.
@@ -44,8 +44,24 @@ pub struct Register {
     visitors: BTreeMap<String, Visits>,
 }
 
-/// Adds the next event of a journal to the register of its class.
-pub fn add(registers: &mut Vec<Register>, event: RoomEvent) {
+/// The classes in a journal's events.
+pub fn registers_of(events: Vec<RoomEvent>) -> Vec<Register> {
+    let (mut leaves, mut next_leaves) = (BTreeMap::new(), Vec::new());
+    for event in events.iter().rev() {
+        if event.ends && event.stream.is_empty() {
+            leaves.insert(&event.identity, event.at_ms);
+        }
+        next_leaves.push(leaves.get(&event.identity).copied());
+    }
+    let mut registers = Vec::new();
+    for (event, left_ms) in events.into_iter().zip(next_leaves.into_iter().rev()) {
+        add(&mut registers, event, left_ms);
+    }
+    registers
+}
+
+/// Adds the next event to the register of its class. `left_ms`: the next leave of its identity.
+fn add(registers: &mut Vec<Register>, event: RoomEvent, left_ms: Option<u64>) {
     let is_about_room = event.identity.is_empty() && event.stream.is_empty();
     if registers
         .last()
@@ -63,8 +79,11 @@ pub fn add(registers: &mut Vec<Register>, event: RoomEvent) {
         return;
     };
     register.is_complete &= std::mem::replace(&mut register.last_seq, event.seq) + 1 == event.seq;
-    if let Some(own) = earlier.iter_mut().rfind(|it| it.takes_late(&event)) {
-        (own.is_amended, register.has_lent) = (true, true);
+    if let Some(own) = earlier
+        .iter_mut()
+        .rfind(|it| it.takes_late(&event, left_ms))
+    {
+        (own.amended_seq, register.has_lent) = (event.seq, true);
         return own.visit(event);
     }
     if !event.edge.is_empty() {
@@ -77,7 +96,9 @@ pub fn add(registers: &mut Vec<Register>, event: RoomEvent) {
         }
     }
     // The journal corrects these when their edges report.
-    register.is_amended |= event.reason == "room_ended" && !event.stays.is_empty();
+    if event.reason == "room_ended" && !event.stays.is_empty() {
+        register.amended_seq = event.seq;
+    }
     if is_about_room {
         register.end = event.ends.then_some(event);
     } else if event.stream.is_empty() && event.identity != ERASED {
@@ -86,17 +107,18 @@ pub fn add(registers: &mut Vec<Register>, event: RoomEvent) {
 }
 
 /// For each edge whose events the journal has all numbered: why the class that began at `class_ms` still lacks its part, if
-/// it does. Empty while a late visit has not ended. `registers`: those from that class on.
+/// it does. Empty while a late visit has not ended.
 pub fn confirmations(
     registers: &[Register],
     class_ms: u64,
     end: &End,
     reported: Vec<String>,
 ) -> Confirmations {
-    let (own, later): (Vec<_>, Vec<_>) = registers.iter().partition(|it| it.class_ms == class_ms);
+    let from_own = registers.iter().skip_while(|it| it.class_ms != class_ms);
+    let (own, later): (Vec<_>, Vec<_>) = from_own.partition(|it| it.class_ms == class_ms);
     if own
         .iter()
-        .any(|it| it.is_amended && it.visitors.values().any(Visits::is_present))
+        .any(|it| it.is_amended() && it.visitors.values().any(Visits::is_present))
     {
         return Vec::new();
     }
@@ -155,19 +177,23 @@ impl Witnesses {
 }
 
 impl Register {
-    /// Whether an event after its end is of a visit that began during it, at an edge that it waits for. A class that has ended
-    /// by itself takes none, because those users may still be present.
-    fn takes_late(&self, event: &RoomEvent) -> bool {
-        let Some(end) = self.end.as_ref().filter(|end| end.reason == "ended") else {
-            return false;
-        };
+    /// Whether it has visits that were reported after its end, or may get them.
+    pub fn is_amended(&self) -> bool {
+        self.amended_seq > 0
+    }
+
+    /// Whether an event after its end is of a visit that lies within it. If somebody has ended it, so is a visit that began
+    /// during it at an edge that was lost. Otherwise that user may still be present.
+    fn takes_late(&self, event: &RoomEvent, left_ms: Option<u64>) -> bool {
+        let Some(end) = &self.end else { return false };
         let is_visit = event.stream.is_empty() && !["", ERASED].contains(&event.identity.as_str());
         self.is_complete
             && is_visit
             && match event.ends {
                 false => {
-                    self.lost.contains(&event.edge)
-                        && (self.class_ms..=end.at_ms).contains(&event.at_ms)
+                    (self.class_ms..=end.at_ms).contains(&event.at_ms)
+                        && (left_ms.is_some_and(|ms| ms <= end.at_ms)
+                            || (end.reason == "ended" && self.lost.contains(&event.edge)))
                 }
                 true => self
                     .visitors
@@ -326,7 +352,7 @@ mod tests {
     ];
 
     fn registers(skipped: usize) -> Vec<Register> {
-        let mut registers = Vec::new();
+        let mut events = Vec::new();
         for (seq, (class_ms, identity, ends, at_ms)) in (1..).zip(EVENTS).skip(skipped) {
             let identity = identity.into();
             let event = RoomEvent {
@@ -337,9 +363,9 @@ mod tests {
                 at_ms,
                 ..RoomEvent::default()
             };
-            add(&mut registers, event);
+            events.push(event);
         }
-        registers
+        registers_of(events)
     }
 
     fn visitor(identity: &str, first_ms: u64, left_ms: u64, joins: u32, total_ms: u64) -> Visitor {
@@ -367,10 +393,27 @@ mod tests {
         assert_eq!(first.visitors(60)[0], visitor("ann", 2, 30, 3, 19));
     }
 
+    /// Of events at one edge, as (class, identity, why it ends, time).
+    fn told(events: &[(u64, &str, &str, u64)]) -> Vec<Register> {
+        let event =
+            |(seq, &(class_ms, identity, reason, at_ms)): (u64, &(u64, &str, &str, u64))| {
+                RoomEvent {
+                    seq,
+                    class_ms,
+                    identity: identity.into(),
+                    ends: !reason.is_empty(),
+                    reason: reason.into(),
+                    at_ms,
+                    edge: if identity.is_empty() { "" } else { "a" }.into(),
+                    ..RoomEvent::default()
+                }
+            };
+        registers_of((1..).zip(events).map(event).collect())
+    }
+
     #[test]
     fn a_late_visit_at_a_lost_edge_completes_its_class_and_makes_no_other() {
-        let mut registers = Vec::new();
-        let events = [
+        let registers = told(&[
             (10, "", "", 10),
             (10, "ann", "", 10),
             (10, "ann", "edge_lost", 15),
@@ -379,27 +422,26 @@ mod tests {
             (15, "ann", "", 15),
             (15, "ann", "left", 32),
             (15, "", "ended", 32),
-        ];
-        for (seq, (class_ms, identity, reason, at_ms)) in (1..).zip(events) {
-            let edge = if identity.is_empty() { "" } else { "a" }.into();
-            let (identity, ends, reason) = (identity.into(), !reason.is_empty(), reason.into());
-            add(
-                &mut registers,
-                RoomEvent {
-                    seq,
-                    class_ms,
-                    identity,
-                    ends,
-                    reason,
-                    at_ms,
-                    edge,
-                    ..RoomEvent::default()
-                },
-            );
-        }
+        ]);
         let [first, second] = registers.try_into().unwrap();
-        assert!(first.is_amended && second.is_void());
+        assert!(first.is_amended() && second.is_void());
         assert_eq!(first.visitors(30), [visitor("ann", 10, 32, 2, 22)]);
+    }
+
+    #[test]
+    fn a_late_visit_at_another_edge_belongs_to_the_class_within_which_it_lies() {
+        let registers = told(&[
+            (10, "", "", 10),
+            (10, "", "empty", 30),
+            (12, "", "", 12),
+            (12, "ann", "", 12),
+            (12, "bob", "", 20),
+            (12, "ann", "left", 25),
+            (12, "bob", "left", 40),
+        ]);
+        let [first, second] = registers.try_into().unwrap();
+        assert_eq!(first.visitors(50), [visitor("ann", 12, 25, 1, 13)]);
+        assert_eq!(second.visitors(50), [visitor("bob", 20, 40, 1, 20)]);
     }
 
     #[test]

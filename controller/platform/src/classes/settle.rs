@@ -119,7 +119,7 @@ impl Classes {
         }
         let confirmed = confirmations(&found, class.started_ms, end, reported);
         let own = found.into_iter().find(|it| it.class_ms == class.started_ms);
-        Ok((confirmed, own.filter(|it| it.is_amended)))
+        Ok((confirmed, own.filter(Register::is_amended)))
     }
 
     /// Stores what follows from removed nodes and from the time.

@@ -57,6 +57,11 @@ impl Visits {
         if event.stays.is_empty() {
             event.stays.push(reported(from_ms, event.at_ms));
         }
+        // She was there all along, and has only been reported again.
+        let is_known = |it: &Stay| self.stays.contains_key(&(it.from_ms, None));
+        if event.stays.first().is_some_and(is_known) {
+            *joins = joins.saturating_sub(1).max(1);
+        }
         event.stays.into_iter().for_each(|stay| self.insert(stay));
     }
 

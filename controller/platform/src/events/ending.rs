@@ -130,7 +130,7 @@ fn overdue_end(status: &JournalStatus, control: &Control, now_ms: u64) -> u64 {
         false => EMPTY_MS,
     };
     let end_ms = (status.changed_ms + limit_ms).min(ended_ms.unwrap_or(u64::MAX));
-    if end_ms + OVERDUE_MS < now_ms {
+    if was_ended || end_ms + OVERDUE_MS < now_ms {
         end_ms
     } else {
         0
@@ -254,7 +254,7 @@ mod tests {
                 ..Control::default()
             };
             assert_eq!(overdue_end(&status, &control, 24 * 3_600_000), end_ms);
-            assert_eq!(overdue_end(&status, &control, end_ms + 1), 0);
+            assert_eq!(overdue_end(&status, &control, end_ms + 1), ended_ms);
         }
     }
 

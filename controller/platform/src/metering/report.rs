@@ -63,8 +63,10 @@ impl Metering {
         let totals = self.old_days.totals(&self.ledger, own, now_ms).await?;
         let elapsed_ms = period.end.min(now_ms).saturating_sub(period.start);
         let mut nodes = self.cx.backbone.inspect(query::view_members).await?;
+        let handed_over = self.cx.backbone.inspect(query::handed_over).await?;
         nodes.retain(|node| {
-            period.end + usage::MAX_AGE_MS > now_ms
+            !handed_over.contains(node.info.id.as_str())
+                && period.end + usage::MAX_AGE_MS > now_ms
                 && node.down_ms < Some(period.end + UNCOLLECTED_MS)
         });
         let incomplete = nodes.iter().filter_map(|node| {

@@ -13,7 +13,7 @@ use longspan_clock::unix_ms;
 use longspan_core::state::{controls::resource::Control, query};
 use longspan_proto::{
     control::query::Request,
-    ids::{Region, RoomName},
+    ids::{NodeId, Region, RoomName},
 };
 use longspan_store::{Author, BULK, Resource, Transaction};
 use tokio::time::sleep;
@@ -27,6 +27,9 @@ pub const MAX_METADATA: usize = 4_096;
 
 /// How often the use of created rooms is recorded.
 const USE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the creation of a room looks whether the edges have reached a new leader, and at most how many times.
+const RETURN_CHECK: Duration = Duration::from_millis(100);
+const RETURN_CHECKS: u32 = 30;
 
 /// The settings of a new room.
 #[derive(Debug, Clone)]
@@ -85,6 +88,15 @@ impl Rooms {
         settings: Settings,
         author: &Author,
     ) -> Result<Applied, Error> {
+        // An edge that has yet to reach a new leader may refuse users because of an end that it has decided alone.
+        for _ in 0..RETURN_CHECKS {
+            let name = room.clone();
+            let awaits = move |state: &_| query::awaits_edges(state, &name);
+            if !self.cx.backbone.inspect(awaits).await? {
+                break;
+            }
+            sleep(RETURN_CHECK).await;
+        }
         let created = self.confirmed(room, |tx| {
             tx.audit(author, Control::KIND, room, "created");
             self.tables.create(tx, room, unix_ms(), |control| {
@@ -196,15 +208,18 @@ impl Rooms {
         plan: impl FnMut(&mut Transaction) -> Result<(), Error>,
     ) -> Result<Applied, Error> {
         self.cx.change_state(plan).await?;
-        self.confirm(room).await
+        Ok(self.confirm(room).await?.1)
     }
 
-    /// Waits until the room's edges enforce what the state has.
-    async fn confirm(&self, room: &RoomName) -> Result<Applied, Error> {
+    /// Waits until the room's edges enforce what the state has. Also returns those that it has asked.
+    async fn confirm(&self, room: &RoomName) -> Result<(Vec<NodeId>, Applied), Error> {
         let (backbone, name) = (&self.cx.backbone, room.clone());
         let (confirm, edges) = backbone
             .inspect(move |state| query::confirmation(state, &name))
             .await?;
-        Ok(backbone.broadcast(edges, Request::Confirm(confirm)).await.1)
+        let (_, applied) = backbone
+            .broadcast(edges.clone(), Request::Confirm(confirm))
+            .await;
+        Ok((edges, applied))
     }
 }

@@ -92,11 +92,18 @@ impl Rooms {
                 false => Ok(None),
             }
         };
-        let (mut applied, relays) = tokio::try_join!(self.confirm(room), relays)?;
+        let ((asked, mut applied), relays) = tokio::try_join!(self.confirm(room), relays)?;
         let name = room.clone();
-        let doubts = (self.cx.backbone)
-            .inspect(move |state| query::edges_in_doubt(state, &name, relays.as_deref()));
-        for (edge, reason) in doubts.await? {
+        let look = self.cx.backbone.inspect(move |state| {
+            let doubts = query::edges_in_doubt(state, &name, relays.as_deref());
+            (doubts, query::serving(state, &name))
+        });
+        let (doubts, serving) = look.await?;
+        // An edge that has returned meanwhile was not asked, and is no longer in doubt.
+        if serving.iter().any(|edge| !asked.contains(edge)) {
+            (_, applied) = self.confirm(room).await?;
+        }
+        for (edge, reason) in doubts {
             if applied.unreached.iter().all(|it| it.edge != *edge) {
                 let (edge, reason) = (edge.into(), reason.to_owned());
                 applied.unreached.push(UnreachedEdge { edge, reason });

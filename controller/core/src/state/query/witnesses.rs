@@ -30,7 +30,7 @@ fn is_out_of_contact(state: &State, known: &KnownNode) -> bool {
 }
 
 /// The edges that serve a room, and those that have only just returned and may be about to say so.
-pub(super) fn serving(state: &State, name: &RoomName) -> Vec<NodeId> {
+pub fn serving(state: &State, name: &RoomName) -> Vec<NodeId> {
     let (cx, nodes) = (&state.cx, &state.nodes);
     let is_returning = |id: &NodeId| {
         nodes
@@ -44,6 +44,12 @@ pub(super) fn serving(state: &State, name: &RoomName) -> Vec<NodeId> {
     Vec::from_iter(BTreeSet::from_iter(
         returning.cloned().chain(edges_of(state, name)),
     ))
+}
+
+/// Whether this leader is new, and an edge that could serve the room has yet to reach it.
+pub fn awaits_edges(state: &State, name: &RoomName) -> bool {
+    let is_due = |it: &KnownNode| it.down_ms.is_none() && is_out_of_contact(state, it);
+    state.grace.is_running() && admitting(state, name).any(is_due)
 }
 
 /// The edges that may not enforce a change although the room's edges have confirmed it, each with the reason. `relays`: for a

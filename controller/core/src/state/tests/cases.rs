@@ -229,11 +229,7 @@ fn nobody_waits_for_an_edge_that_has_handed_over() {
             world.receive(sg, NodeMessage::HandedOver);
         }
         let state = &world.controllers[0].state;
-        let served = &state
-            .nodes
-            .get(&"sg-edge-1".parse().unwrap())
-            .unwrap()
-            .rooms;
+        let served = &state.nodes.get(&node("sg-edge-1")).unwrap().rooms;
         assert_eq!(served.is_empty(), has_handed_over);
         world.input(0, Input::Disconnected(sg));
         world.advance_with_heartbeats(&[relay, hk], 20);
