@@ -116,8 +116,12 @@ impl Events {
                 continue;
             };
             let is_waiting = |it: &Arc<RoomEvents>| {
-                (&*it.name.tenant, &*it.name.room) == (&*asked.tenant, &*asked.room)
-                    && it.queue.lock().has_report()
+                if (&*it.name.tenant, &*it.name.room) != (&*asked.tenant, &*asked.room) {
+                    return false;
+                }
+                let room = rooms.find(&it.name);
+                let ended_ms = room.map_or(0, |room| room.with_control(|it| it.ended_ms));
+                !it.queue.lock().has_reported(ended_ms)
             };
             query
                 .responder

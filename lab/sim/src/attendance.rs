@@ -45,9 +45,7 @@ impl World {
             ends,
             spares_later: !ends,
             reason: if ends { "left" } else { "" }.into(),
-            ended_ms: (node.rooms.get(room))
-                .and_then(|it| Some(it.control.as_ref()?.ended_ms))
-                .unwrap_or(0),
+            ended_ms: self.known_end(edge, room),
             ..RoomEvent::default()
         };
         let outbox = self
@@ -60,6 +58,14 @@ impl World {
             outbox.next_request = self.now;
         }
         outbox.queue.push(now_ms, event, node.control.welcomed);
+    }
+
+    /// When the room was last ended, as far as an edge knows.
+    fn known_end(&self, edge: usize, room: &RoomName) -> u64 {
+        let state = self.nodes[edge].rooms.get(room);
+        state
+            .and_then(|it| Some(it.control.as_ref()?.ended_ms))
+            .unwrap_or(0)
     }
 
     /// An edge has started, and finds the files of its earlier process.
@@ -244,7 +250,7 @@ impl World {
                 .filter(|it| it.edge == *edge && it.watch.room() == room);
             presence.get(self.layout.name(*edge).as_str()) == Some(&true)
                 && self.answers(state, *edge)
-                && !own.any(|it| it.queue.has_report())
+                && own.all(|it| it.queue.has_reported(self.known_end(*edge, room)))
         };
         let reported = (self.layout.relays..self.nodes.len()).filter(has_reported);
         let reported = Vec::from_iter(reported.map(|edge| self.layout.name(edge).to_string()));

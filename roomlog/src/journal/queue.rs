@@ -137,6 +137,11 @@ impl Queue {
         self.reporter.has_report()
     }
 
+    /// Whether the journal has all events of the classes up to the room's end at this time.
+    pub fn has_reported(&self, ended_ms: u64) -> bool {
+        !self.has_report() && !self.reporter.outlasts(ended_ms)
+    }
+
     /// Whether nobody is present, and everything is reported.
     pub fn is_finished(&self) -> bool {
         self.reporter.is_finished()
@@ -188,6 +193,27 @@ mod tests {
     use longspan_proto::ids::{SessionId, Tenant};
 
     use super::*;
+
+    #[test]
+    fn a_class_is_not_reported_while_one_of_its_users_has_yet_to_leave() {
+        let session = SessionId([1; 16]);
+        let mut queue = Queue::new(Reporter::new(NodeId::new("edge").unwrap(), session));
+        let join = RoomEvent {
+            identity: "anna".into(),
+            at_ms: 5,
+            ..RoomEvent::default()
+        };
+        queue.push(5, join, true);
+        assert!(!queue.has_reported(0));
+        queue.answered(
+            6,
+            &Answer::RosterHeld {
+                session,
+                version: 1,
+            },
+        );
+        assert!(queue.has_reported(5) && !queue.has_reported(6));
+    }
 
     #[test]
     fn events_that_wait_are_late_are_written_and_expire() {

@@ -150,6 +150,12 @@ impl Reporter {
         self.is_unsure || !self.queue.is_empty() || (self.closed_ms > 0 && !self.is_finished())
     }
 
+    /// Whether somebody is present who has joined before the room's end at this time, and so is about to leave.
+    pub fn outlasts(&self, ended_ms: u64) -> bool {
+        let mut joins = self.present.values().flatten();
+        joins.any(|join| join.at_ms.max(join.ended_ms) < ended_ms)
+    }
+
     /// Whether nobody is present, and everything is reported.
     pub fn is_finished(&self) -> bool {
         self.present.is_empty() && self.queue.is_empty()

@@ -30,7 +30,7 @@ pub(super) fn view(absences: &Absences) -> Vec<MissingRecords> {
         Absence::Lost => "it has lost telemetry",
         Absence::Late => "it reported visits after the end, which are in the room's next class",
         Absence::Undated => {
-            "it crashed while the room's log had no contact with it, so its users may have left earlier"
+            "it has not reported when its users left, as after a crash, so they may have left earlier"
         }
     };
     let missing = absences.iter().map(|(node, absence)| MissingRecords {

@@ -108,7 +108,7 @@ pub enum Absence {
     Lost,
     /// Its events came after the end of the class.
     Late,
-    /// It has crashed, and nobody knows when.
+    /// It has not reported some leaves, and nobody can date them.
     Undated,
 }
 
