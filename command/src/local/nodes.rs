@@ -118,7 +118,12 @@ impl Nodes {
             child.kill();
             child.ended().await;
         }
-        self.spawn(child.spec)
+        let mut spec = child.spec;
+        // The other nodes keep running, so it must not forget them.
+        if spec.role == Some(Role::Controller) {
+            spec.set("store.clear_leases", false);
+        }
+        self.spawn(spec)
     }
 
     /// Stops all nodes: edges, relays, then the controller. Fails if some did not stop properly.
