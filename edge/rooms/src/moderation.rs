@@ -73,9 +73,15 @@ impl Rooms {
                 ..Question::default()
             };
             let audience = self.node.audience(room.name(), removes);
-            let (_, mut unreached) = self.ask_all(audience.asked, room, &question).await;
+            let (answers, mut unreached) = self.ask_all(audience.asked, room, &question).await;
             unreached.retain(|it| !audience.out_of_contact.iter().any(|edge| **edge == it.edge));
-            let others = audience.out_of_contact.iter().map(|edge| edge.as_str());
+            let connected = answers
+                .iter()
+                .filter(|(_, it)| removes && it.has_controller);
+            let others = connected
+                .map(|(edge, _)| edge)
+                .chain(&audience.out_of_contact);
+            let others = others.map(|edge| edge.as_str());
             let reason = "it learns of the change from a controller, and may admit users meanwhile";
             unreached.extend(
                 others

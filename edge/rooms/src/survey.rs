@@ -63,6 +63,9 @@ pub struct Answer {
     /// Of the question's target.
     #[prost(message, optional, tag = 5)]
     pub standing: Option<Standing>,
+    /// The edge has a session with a controller, and so admits users without waiting for the relays' actions.
+    #[prost(bool, tag = 6)]
+    pub has_controller: bool,
 }
 
 /// The answers by edge.
@@ -158,9 +161,11 @@ impl Rooms {
                 state.changed().await?;
             }
         }
-        Ok(call
-            .send(self.own_answer(&name, &question).encode_to_vec().into())
-            .await?)
+        let answer = Answer {
+            has_controller: self.node.has_controller(),
+            ..self.own_answer(&name, &question)
+        };
+        Ok(call.send(answer.encode_to_vec().into()).await?)
     }
 
     fn own_answer(&self, name: &RoomName, question: &Question) -> Answer {
@@ -177,6 +182,7 @@ impl Rooms {
                 members: room.members(),
                 is_no_recorder: Arc::strong_count(&room.recorders) == 1,
                 standing: (question.target.as_ref()).map(|it| room.roster.lock().standing(it)),
+                ..Answer::default()
             },
             _ => Answer {
                 is_no_recorder: true,

@@ -71,7 +71,12 @@ pub(super) async fn file(
         // An empty body would set `Content-Length: 0`.
         Body::from_stream(stream::empty::<Result<Bytes, Infallible>>())
     } else {
-        let viewer = streams.watch(&permit, rendition, format, video).await?;
+        // The first frame may take long.
+        let viewer = tokio::select! {
+            biased;
+            denied = permit.ended() => return Err(denied.into()),
+            viewer = streams.watch(&permit, rendition, format, video) => viewer?,
+        };
         let pieces = pieces(viewer, permit.ended());
         match version {
             Version::HTTP_2 => pumped(&shared, pieces),

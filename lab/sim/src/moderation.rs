@@ -296,7 +296,12 @@ impl World {
                 let rooms = &self.nodes[*edge].rooms;
                 let is_enforced =
                     !rooms.is_watched(&room) || rooms.actions(&room).iter().any(|it| it.id == *id);
-                !(is_enforced && self.reaches(*own, *edge))
+                let has_answered = is_enforced && self.reaches(*own, *edge);
+                let is_connected = edge != own && self.nodes[*edge].control.welcomed;
+                if has_answered && is_connected && request.banned.is_some() {
+                    survey.unreached.insert(*edge);
+                }
+                !has_answered
             });
         }
         if let Some((_, round)) = &mut request.confirmation

@@ -277,16 +277,19 @@ impl Journal {
     /// The joins and starts of those who are present and came after an end, at edges that did not know of it.
     fn joins_after(&self, ended_ms: u64) -> Vec<(SessionId, RoomEvent)> {
         let mut joins = Vec::new();
-        for it in self.attendees.values().filter(|it| it.joined_ms > ended_ms) {
-            let join = RoomEvent {
-                at_ms: it.joined_ms,
-                identity: it.identity.clone(),
-                name: it.name.clone(),
-                stream: it.stream.clone(),
-                livekit: it.livekit.clone(),
-                ..RoomEvent::default()
-            };
-            joins.extend(it.sessions.iter().map(|id| (session_id(id), join.clone())));
+        for it in self.attendees.values() {
+            let sessions = it.sessions.iter().zip(stays::since(it));
+            for (id, since_ms) in sessions.filter(|(_, ms)| *ms > ended_ms) {
+                let join = RoomEvent {
+                    at_ms: since_ms,
+                    identity: it.identity.clone(),
+                    name: it.name.clone(),
+                    stream: it.stream.clone(),
+                    livekit: it.livekit.clone(),
+                    ..RoomEvent::default()
+                };
+                joins.push((session_id(id), join));
+            }
         }
         joins.sort_by_key(|(_, join)| join.at_ms);
         joins

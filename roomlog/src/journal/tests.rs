@@ -383,6 +383,19 @@ fn a_join_after_an_end_that_its_edge_did_not_know_continues_in_the_next_class() 
 }
 
 #[test]
+fn a_user_of_both_classes_continues_at_the_edge_where_she_has_joined_after_the_end() {
+    let (mut group, mut one, mut two) = (Group::new(), reporter(1), reporter(2));
+    group.report(&mut one, [event("anna", false, 100)]);
+    let reopened = RoomEvent {
+        ended_ms: 200,
+        spares_later: true,
+        ..event("ben", false, 300)
+    };
+    group.report(&mut two, [event("anna", false, 250), reopened]);
+    assert_eq!(group.story()[4..], ["+@250", "+anna@250", "+ben@300"]);
+}
+
+#[test]
 fn a_journal_is_bounded_and_expires() {
     let (mut group, mut edge) = (Group::new(), reporter(1));
     let visit = |n| [false, true].map(|ends| event(&format!("{n:032}"), ends, 100));

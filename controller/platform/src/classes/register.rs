@@ -306,18 +306,15 @@ impl Register {
             unreported: missing.map(|edge| (edge, Absence::Awaited)).collect(),
             ..End::default()
         };
+        let later = self.visitors.values().map(|it| it.stayed_after(end.at_ms));
+        let last_ms = later.fold(end.at_ms, u64::max);
         let mut visitors = self.visitors(end.at_ms);
         // Those who joined after the end, at an edge that did not know of it, continue in the next class.
         visitors.retain(|Visitor(_, _, first_ms, .., total_ms)| {
             *first_ms <= end.at_ms || *total_ms > 0
         });
         // If they have left before any edge knew of it, the class has lasted that long.
-        let later = visitors
-            .iter()
-            .filter(|Visitor(_, _, first_ms, ..)| *first_ms > end.at_ms);
-        end.at_ms = later.fold(end.at_ms, |at_ms, Visitor(_, _, _, left_ms, ..)| {
-            at_ms.max(*left_ms)
-        });
+        end.at_ms = last_ms;
         let joins = visitors.iter().map(|Visitor(_, _, first_ms, ..)| *first_ms);
         end.first_joined_ms = joins.min().filter(|ms| ms + LATE_MS < class_ms);
         end.participants = visitors.len() as u32;

@@ -42,6 +42,15 @@ impl Visits {
             .filter(|it| !it.estimated_for.is_empty())
     }
 
+    /// The end of her last stay that began after this time; 0 if there is none.
+    pub fn stayed_after(&self, at_ms: u64) -> u64 {
+        let later = self
+            .stays
+            .values()
+            .filter(|it| (at_ms + 1..it.until_ms).contains(&it.from_ms));
+        later.map(|it| it.until_ms).max().unwrap_or(0)
+    }
+
     /// Takes a join or a leave. A visit behind a closed border comes after later ones.
     pub fn add(&mut self, mut event: RoomEvent) {
         let Visitor(_, name, first_ms, _, joins, _) = &mut self.visitor;

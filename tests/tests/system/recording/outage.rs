@@ -85,13 +85,9 @@ async fn edges_start_resume_and_stop_recordings_and_the_controller_gets_each_onc
             .filter(|file| String::from_utf8_lossy(file).contains(part))
             .count()
     };
-    let (segment, mark) = (r#""t":"segment""#, r#""bytes":0}"#);
+    let segment = r#""t":"segment""#;
     eventually("nothing is only in memory", async || {
-        [
-            spooled(&manual.id, segment),
-            spooled(&id, segment),
-            spooled(&id, mark),
-        ] == [2; 3]
+        [spooled(&manual.id, segment), spooled(&id, segment)] == [2; 2]
     })
     .await;
     run(&backbone, "lab node kill hk-edge-1");

@@ -115,10 +115,16 @@ pub fn witnesses(
                 .relays_in(&it.info.region)
                 .all(|relay| relay.conn.is_none())
     };
+    // Media may cross a border that has just opened before the edge behind it has a session.
+    let is_returning = |it: &KnownNode| {
+        let mut relays = nodes.relays_in(&it.info.region);
+        relays.any(|relay| relay.conn.is_some() && nodes.is_just_back(cx, &relay.info.id))
+    };
     let is_unknown = |it: &&KnownNode| {
         nodes.is_away(cx, it)
             && (is_late
-                || (state.grace.is_running() && it.down_ms.is_none())
+                || is_returning(it)
+                || state.grace.is_running()
                 || (countries.contains(&it.info.country) && is_cut_off(it)))
     };
     let unknown = admitting(state, name)
