@@ -228,7 +228,7 @@ impl Capture {
         }
         self.finish(
             &stream,
-            current,
+            current.filter(|(generation, _)| !self.is_later(&stream, *generation)),
             end.and_then(|end| end.at_ms),
             |generation, it| is_wanted(&prelude, generation, it),
         )

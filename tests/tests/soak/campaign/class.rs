@@ -49,6 +49,8 @@ pub struct Visit<'a> {
     pub edge: String,
     pub requested_ms: u64,
     pub is_served: bool,
+    /// The response was 403, which an edge that learns of a ban late also gives to a user who was waiting.
+    is_forbidden: bool,
     /// From the response until either side closed it.
     pub time: Range<u64>,
     /// The video that it sent or received.
@@ -115,10 +117,14 @@ pub async fn hold<'a>(country: &Country, class: &'a Class, before: Option<&Held<
     };
     let users = join_all(class.users.iter().map(|user| running.attend(user)));
     let (_, (ban, end_ms)) = tokio::join!(users, running.ban_and_end());
+    let mut visits = running.visits.take();
+    visits.retain(|it| {
+        !it.is_forbidden || (it.user.identity == ban.identity && ban.unreached.contains(&it.edge))
+    });
     Held {
         class,
         time: start_ms..end_ms,
-        visits: running.visits.take(),
+        visits,
         ban,
         next_second: running.next_second.get(),
     }
@@ -200,6 +206,7 @@ impl<'a> Running<'a, '_> {
                 edge: site.edge,
                 requested_ms,
                 is_served: client.is_ok(),
+                is_forbidden: client.as_ref().is_err_and(|why| why.starts_with("403")),
                 time: now_ms()..now_ms(),
                 frames: Vec::new(),
                 messages: Vec::new(),
@@ -219,13 +226,12 @@ impl<'a> Running<'a, '_> {
                     self.next_second.set(last.timestamp / 1_000 + 1);
                 }
             }
-            // Such a user is not admitted, or has not reached an edge.
-            if !refusal.starts_with("403") && !refusal.contains("Connection refused") {
-                let Visit { edge, time, .. } = &visit;
-                self.country.report(&format!(
-                    "{} was at {edge} during {time:?} {refusal}",
-                    user.identity
-                ));
+            if !refusal.contains("Connection refused") {
+                let (Visit { edge, time, .. }, who) = (&visit, &user.identity);
+                if !visit.is_forbidden {
+                    let step = format!("{who} was at {edge} during {time:?} {refusal}");
+                    self.country.report(&step);
+                }
                 self.visits.borrow_mut().push(visit);
             }
             region += 1;

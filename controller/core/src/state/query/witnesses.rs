@@ -7,7 +7,7 @@ use longspan_proto::{
     wire::Role,
 };
 
-use super::edges_of;
+use super::{edges_of, nodes::heard_nodes};
 use crate::state::{State, resource::KnownNode};
 
 /// An edge has named its rooms this long after it has joined.
@@ -115,15 +115,20 @@ pub fn witnesses(
                 .relays_in(&it.info.region)
                 .all(|relay| relay.conn.is_none())
     };
-    // Media may cross a border that has just opened before the edge behind it has a session.
-    let is_returning = |it: &KnownNode| {
-        let mut relays = nodes.relays_in(&it.info.region);
-        relays.any(|relay| relay.conn.is_some() && nodes.is_just_back(cx, &relay.info.id))
-    };
+    // Media may cross a border that has just opened, or that is closed only to the controller.
+    let heard = heard_nodes(state);
+    let open = nodes
+        .membership()
+        .known()
+        .filter(|(id, it)| match nodes.is_connected(id) {
+            true => it.info.role == Role::Relay && nodes.is_just_back(cx, id),
+            false => heard.contains(id),
+        });
+    let open = BTreeSet::from_iter(open.map(|(_, it)| &it.info.country));
     let is_unknown = |it: &&KnownNode| {
         nodes.is_away(cx, it)
             && (is_late
-                || is_returning(it)
+                || open.contains(&it.info.country)
                 || state.grace.is_running()
                 || (countries.contains(&it.info.country) && is_cut_off(it)))
     };
