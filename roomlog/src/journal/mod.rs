@@ -274,7 +274,8 @@ impl Journal {
         self.put_attendee(attendee);
     }
 
-    /// The joins and starts of those who are present and came after an end, at edges that did not know of it.
+    /// The joins and starts of those who are present and came after an end, at edges that did not know of it. No member of
+    /// release 0.9.0 is left when it is called, so it may use the time of each session.
     fn joins_after(&self, ended_ms: u64) -> Vec<(SessionId, RoomEvent)> {
         let mut joins = Vec::new();
         for it in self.attendees.values() {
