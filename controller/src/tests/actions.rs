@@ -186,10 +186,13 @@ async fn a_late_end_does_not_close_a_room_that_was_created_again_while_it_was_op
     let end = action("end", at_ms, Change::End(at_ms + HOUR_MS));
     // A relay may deliver it before the edge whose teacher waits.
     for _ in 0..2 {
-        let refusal = controller.await_action(end.clone()).await.refusal;
-        assert!(refusal.contains("is over"), "{refusal}");
+        assert_eq!(controller.await_action(end.clone()).await.refusal, "");
     }
-    assert_eq!(controller.get("/api/v1/rooms/math").await["closed"], false);
+    let room = controller.get("/api/v1/rooms/math").await;
+    assert_eq!(
+        json!([room["closed"], room["ended_ms"]]),
+        json!([false, at_ms])
+    );
     assert_eq!(controller.count_stored("/audit/", "user:ms-li").await, 1);
 }
 
