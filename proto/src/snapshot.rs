@@ -26,6 +26,8 @@ pub fn room_key(room: &RoomName) -> String {
 pub struct RecordingRule {
     /// Whether a recording starts with the first stream. A room's value overrides its tenant's.
     pub auto: Option<bool>,
+    /// Since when `auto` is true, Unix ms.
+    pub auto_ms: u64,
     /// Of a tenant: the countries of the stores that it may use. Empty: it uses directories.
     pub stores: Vec<String>,
     /// Of a room: the ID and end (Unix ms) of a recording after which no automatic one starts in the same class.

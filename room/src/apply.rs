@@ -14,10 +14,7 @@ use crate::{
 /// room, and always apply.
 pub fn apply(control: &mut RoomControl, action: &RoomAction) -> bool {
     let details = Details::of(action);
-    let is_same_class = control.ended_ms < action.at_ms
-        && details
-            .class_after_ms
-            .is_none_or(|ms| control.ended_ms <= ms);
+    let is_same_class = is_same_class(control, action, &details);
     let is_current = is_same_class && control.decided_ms < action.at_ms;
     match &action.change {
         Some(Change::Restrict(new)) if new.permissions.is_none() || is_same_class => {
@@ -29,9 +26,7 @@ pub fn apply(control: &mut RoomControl, action: &RoomAction) -> bool {
         Some(Change::Stop(new)) if is_current => stop(control, new, action, &details),
         Some(Change::End(until_ms)) if is_current => end(control, action.at_ms, *until_ms),
         // The room has been created again since, so only the class ends.
-        Some(Change::End(_)) if is_same_class && control.closed_until_ms <= action.at_ms => {
-            end_class(control, action.at_ms)
-        }
+        Some(Change::End(_)) => return apply_overtaken(control, action),
         Some(Change::StartRecording(id))
             if control.recording.is_empty() && control.ended_ms < action.at_ms =>
         {
@@ -43,6 +38,24 @@ pub fn apply(control: &mut RoomControl, action: &RoomAction) -> bool {
         _ => return false,
     }
     true
+}
+
+/// [`apply`] for an action that [is overtaken](is_overtaken). Only an end has an effect: it ends its own class, and closes nothing.
+pub fn apply_overtaken(control: &mut RoomControl, action: &RoomAction) -> bool {
+    let applies = matches!(action.change, Some(Change::End(_)))
+        && is_same_class(control, action, &Details::of(action))
+        && control.closed_until_ms <= action.at_ms;
+    if applies {
+        end_class(control, action.at_ms);
+    }
+    applies
+}
+
+fn is_same_class(control: &RoomControl, action: &RoomAction, details: &Details) -> bool {
+    control.ended_ms < action.at_ms
+        && details
+            .class_after_ms
+            .is_none_or(|ms| control.ended_ms <= ms)
 }
 
 /// Whether an action was meant for a class before the one that has these streams, although nobody has ended that class.

@@ -14,5 +14,5 @@ mod tests;
 
 pub use self::{
     action::{Details, Request, decide},
-    apply::{apply, is_overtaken},
+    apply::{apply, apply_overtaken, is_overtaken},
 };

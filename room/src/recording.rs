@@ -14,6 +14,11 @@ const LATEST_MS: u64 = 3_600_000;
 /// The caches have this much of a stream.
 pub const CACHED_MS: u64 = 8_000;
 
+/// When an automatic recording was due: with the room's oldest stream. None: the policy came later, at `auto_ms`.
+pub fn due_ms(published_ms: u64, auto_ms: u64) -> Option<u64> {
+    (auto_ms <= published_ms + CACHED_MS).then_some(published_ms)
+}
+
 /// When a new recording begins: after `earlier_ms`, the end of the room or of its last recording. One that a policy starts
 /// begins at `due_ms`, however late that is noticed. So what the caches no longer have is a gap.
 pub fn start_ms(now_ms: u64, due_ms: Option<u64>, earlier_ms: u64) -> u64 {

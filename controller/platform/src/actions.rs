@@ -91,14 +91,9 @@ impl Actions {
         }
         let checked = self.check(room, action.clone()).await?;
         let author = author(&checked)?;
-        let is_end = matches!(action.change, Some(Change::End(_)));
         if matches!(&action.change, Some(Change::Restrict(new)) if checked.erased.contains(&new.identity))
         {
             return Err(Error::Refused("its identity has been erased since".into()));
-        } else if is_end && checked.is_overtaken {
-            self.rooms
-                .end_permissions(room, checked.action.at_ms)
-                .await?;
         }
         let recorded = self.cx.change_state(|tx| {
             let recorded = tables.record(

@@ -137,7 +137,15 @@ impl Archive {
         }
         let recorders = self.recording.recorders.iter();
         let chains = recorders.map(|edge| self.load_chain(edge, is_thorough));
-        try_join_all(chains.collect::<Vec<_>>()).await.map(drop)
+        let loaded = try_join_all(chains.collect::<Vec<_>>()).await;
+        self.separate_next_class();
+        loaded.map(drop)
+    }
+
+    fn separate_next_class(&self) {
+        if self.recording.class_ended_ms > 0 {
+            (self.index.write()).separate_later(self.recording.class_ended_ms);
+        }
     }
 
     async fn load_chain(&self, edge: &str, is_thorough: bool) -> Result<(), StoreError> {
@@ -198,6 +206,7 @@ impl Archive {
                 *known = uploads;
             }
             self.index.write().extend(entries);
+            self.separate_next_class();
         }
         Ok(())
     }
@@ -321,7 +330,7 @@ impl Archive {
     }
 
     /// The data of entries that are in one object; empty for those that are damaged. None if they have left the spool.
-    async fn read_messages(
+    pub async fn read_messages(
         &self,
         entries: Vec<Messages>,
     ) -> Result<Option<Vec<Bytes>>, StoreError> {

@@ -346,11 +346,8 @@ impl Capture {
     }
 
     async fn mark(&self, at_ms: u64) {
-        let buffer = Buffer {
-            times: Some((at_ms, at_ms)),
-            ..Buffer::default()
-        };
-        self.store_messages(buffer, false).await;
+        let mark = Messages::mark(self.streams.node.id(), at_ms);
+        self.push(Entry::Messages(mark), Bytes::new()).await;
     }
 
     /// Returns when the next one is due.

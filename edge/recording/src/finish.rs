@@ -8,7 +8,7 @@ use longspan_media::{
     captions::{spoken_cues, webvtt},
     fmp4,
 };
-use longspan_proto::control::RecordingSummary;
+use longspan_proto::control::{RecordingSummary, StoredRecording};
 
 use crate::{
     archive::{Archive, INDEX, page_path, read_page},
@@ -16,7 +16,7 @@ use crate::{
     index::{Index, Segment, folder},
     lesson::{Lesson, OUTLINE, captions_path, slide_path},
     manifest::MANIFEST,
-    playlist,
+    playlist, sequel,
     storage::{CONCURRENCY, StoreError, found},
     timeline::{parts, placed},
 };
@@ -55,6 +55,7 @@ pub async fn finish(
         archive.index.write().add_publication(publication.clone());
     }
     check(archive).await?;
+    sequel::write(archive).await?;
     let page = |number| async move {
         let page = archive.merge_page(number).await?;
         // The earlier page has what is damaged now.
@@ -186,8 +187,16 @@ async fn write_listings(archive: &Archive) -> Result<RecordingSummary, StoreErro
     writes.map_ok(drop).try_collect::<()>().await?;
     let json = serde_json::to_vec(&manifest).expect("all keys are text");
     storage.put(MANIFEST, json).await?;
+    let sequels = archive.index.read().sequels.clone().into_iter();
+    let sequels = sequels.map(|it| StoredRecording {
+        id: it.id,
+        started_ms: it.started_ms,
+        ended_ms: it.ended_ms,
+        ..StoredRecording::default()
+    });
     Ok(RecordingSummary {
         bytes,
+        sequels: sequels.collect(),
         streams: manifest.streams.len() as u32,
         gaps: manifest.gaps.len() as u32,
         missing_ms: manifest.missing_ms(),

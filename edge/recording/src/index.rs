@@ -39,6 +39,20 @@ pub enum Entry {
 #[serde(tag = "t", rename_all = "lowercase")]
 enum Note {
     Published(Publication),
+    Sequel(Sequel),
+}
+
+/// A recording of what was stored after the end of another one's class. Times are Unix ms.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Sequel {
+    /// Its ID.
+    pub id: String,
+    /// Its beginning.
+    pub started_ms: u64,
+    /// Its end.
+    pub ended_ms: u64,
+    /// What it has.
+    pub generations: BTreeSet<(Stream, Generation)>,
 }
 
 /// The [pack](crate::pack) that has an entry's data, and where that begins in it.
@@ -124,6 +138,10 @@ pub struct Index {
     message_ranges: BTreeMap<Arc<str>, Range<u64>>,
     /// So that segments share them.
     formats: BTreeSet<Arc<Format>>,
+    /// The segments that belong to a later class, by path.
+    pub later: BTreeMap<String, Segment>,
+    /// The recordings that have got such segments.
+    pub sequels: Vec<Sequel>,
 }
 
 /// The SHA-256 hash in hex.
@@ -269,6 +287,16 @@ impl Position {
 }
 
 impl Messages {
+    /// A mark of this edge.
+    pub fn mark(edge: &str, at_ms: u64) -> Messages {
+        Messages {
+            from_ms: at_ms,
+            to_ms: at_ms,
+            path: format!("copies/{edge}/messages/{at_ms}-{}.jsonl", &sha256(&[])[..8]),
+            ..Messages::default()
+        }
+    }
+
     /// The object that has its data, and where.
     pub fn place(&self) -> (&str, Range<u64>) {
         place(&self.path, &self.pack, self.bytes)
@@ -309,8 +337,11 @@ impl Index {
         for line in file.split(|byte| *byte == b'\n') {
             if let Ok(entry) = serde_json::from_slice(line) {
                 self.add(entry);
-            } else if let Ok(Note::Published(publication)) = serde_json::from_slice(line) {
-                self.add_publication(publication);
+            } else if let Ok(note) = serde_json::from_slice(line) {
+                match note {
+                    Note::Published(publication) => self.add_publication(publication),
+                    Note::Sequel(sequel) => self.sequels.push(sequel),
+                }
             }
         }
         whole_lines(file).is_some()
@@ -407,9 +438,27 @@ impl Index {
         segments.chain(messages).map(str::to_owned)
     }
 
+    /// Moves the generations that begin after this time to [`later`](Index::later).
+    pub fn separate_later(&mut self, at_ms: u64) {
+        for positions in self.streams.values_mut() {
+            let mut earlier = BTreeSet::new();
+            positions.retain(|Position(generation, ..), copies| {
+                if copies.iter().any(|it| it.at / 1_000 <= at_ms) {
+                    earlier.insert(*generation);
+                } else if !earlier.contains(generation) {
+                    let copies = copies.drain(..).map(|it| (it.path.clone(), it));
+                    self.later.extend(copies);
+                }
+                earlier.contains(generation)
+            });
+        }
+        self.streams.retain(|_, positions| !positions.is_empty());
+    }
+
     /// Removes the objects that have neither the best copy of a segment nor messages, and returns them.
     pub fn remove_duplicates(&mut self, is_needed: impl Fn(&str) -> bool) -> Vec<String> {
         let mut unused = BTreeSet::from_iter(self.objects());
+        unused.extend(self.later.values().map(|it| it.place().0.to_owned()));
         let best = self.streams.keys().flat_map(|name| self.best(name));
         let messages = self.messages.values().map(|it| it.place().0);
         for object in best.map(|it| it.place().0).chain(messages) {
@@ -462,8 +511,9 @@ impl Index {
         let messages = self.messages.values().cloned().map(Entry::Messages);
         let mut lines = Vec::new();
         (segments.chain(messages)).for_each(|it| lines.append(&mut it.line()));
-        for publication in self.published.values().cloned().map(Note::Published) {
-            serde_json::to_writer(&mut lines, &publication).expect("all keys are text");
+        let published = self.published.values().cloned().map(Note::Published);
+        for note in published.chain(self.sequels.iter().cloned().map(Note::Sequel)) {
+            serde_json::to_writer(&mut lines, &note).expect("all keys are text");
             lines.push(b'\n');
         }
         file(lines)

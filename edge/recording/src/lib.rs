@@ -44,6 +44,7 @@ mod recorder;
 mod replay;
 mod replay_error;
 mod s3;
+mod sequel;
 mod spool;
 mod storage;
 mod survey;

@@ -14,6 +14,8 @@ use longspan_messages::Messages;
 use longspan_proto::{
     backoff::Backoff,
     control::{StoreQuery, StoredRecording, answer::Reply, job::Task, query::Request},
+    ids::RoomName,
+    snapshot::RecordingRule,
 };
 use longspan_streams::Streams;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
@@ -82,6 +84,8 @@ pub struct Recorder {
     pub(crate) live: Mutex<HashMap<String, Weak<Spool>>>,
     /// The edge has had no working controller for some seconds.
     pub(crate) is_cut_off: AtomicBool,
+    /// The last answers about the rules of rooms that are not being recorded, for when no relay answers.
+    pub(crate) rules: Mutex<HashMap<RoomName, RecordingRule>>,
     /// Held while the edge starts or joins a recording by itself.
     pub(crate) starting: tokio::sync::Mutex<()>,
     reading_whole: Semaphore,
@@ -143,6 +147,7 @@ impl Recorder {
             cache: Cache::new(config.cache_bytes),
             spools: config.spool.as_ref().map_or_else(off, open),
             live: Mutex::default(),
+            rules: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
             starting: Default::default(),
             reading_whole: Semaphore::new(READ_WHOLE),

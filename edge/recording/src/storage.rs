@@ -141,6 +141,15 @@ impl Storage {
         }
     }
 
+    /// Another recording of this one's room.
+    pub fn beside(&self, id: &str) -> Storage {
+        let (room, _) = self.prefix.rsplit_once('/').unwrap_or_default();
+        Storage {
+            store: self.store.clone(),
+            prefix: format!("{room}/{}", folder(id)),
+        }
+    }
+
     pub fn is_bucket(&self) -> bool {
         matches!(self.store.backend, Backend::Bucket(_))
     }

@@ -196,6 +196,54 @@ async fn each_segment_comes_from_its_best_intact_copy_and_the_others_are_pruned(
 }
 
 #[tokio::test]
+async fn what_a_late_recorder_has_stored_of_the_next_class_becomes_another_recording() {
+    for (groups, expected) in [(5, 0), (9, 1)] {
+        let directory = TempDir::new().unwrap();
+        let recording = StoredRecording {
+            class_ended_ms: STARTED_MS + 3_000,
+            ..packed()
+        };
+        let first = archive(directory.path(), recording.clone());
+        let segments = (0..groups).map(|group| {
+            let (mut entry, data) = segment("b", group, 50);
+            if let (Entry::Segment(later), 3..) = (&mut entry, group) {
+                later.position.0 = Generation(2);
+            }
+            (entry, data)
+        });
+        upload(&first, "b", segments).await;
+        let sequels = finish(&first).await.sequels;
+        assert_eq!(sequels.len(), expected);
+        // A stream that began before the end stays whole.
+        assert_eq!(first.manifest().streams[0].duration_ms, 6_000);
+        let mut packs = first.storage.list("copies/b").await.unwrap();
+        packs.retain(|it| it.ends_with(".m4s"));
+        assert_eq!(packs.len(), 3);
+
+        let again = archive(directory.path(), recording);
+        assert_eq!(finish(&again).await.sequels, sequels);
+        assert_eq!(again.manifest().streams, first.manifest().streams);
+        for sequel in sequels {
+            let next = StoredRecording {
+                id: sequel.id,
+                started_ms: sequel.started_ms,
+                ended_ms: sequel.ended_ms,
+                finished: 1,
+                ..packed()
+            };
+            let next = archive(directory.path(), next);
+            assert_eq!(finish(&next).await.gaps, 0);
+            for group in 3..groups {
+                let position = Position(Generation(2), group, 0);
+                let (_, data) = next.segment("teacher", position).await.unwrap().unwrap();
+                assert_eq!(data, segment("b", group, 50).1);
+            }
+            assert_eq!(next.manifest().streams[0].duration_ms, 12_000);
+        }
+    }
+}
+
+#[tokio::test]
 async fn packs_are_pruned_whole_and_play_by_byte_ranges() {
     let directory = TempDir::new().unwrap();
     let archive = archive(directory.path(), packed());

@@ -19,8 +19,8 @@ const BUCKET_AGE: Duration = Duration::from_secs(24);
 /// The same for a directory, whose requests cost nothing.
 const DIRECTORY_AGE: Duration = Duration::from_secs(4);
 /// It is also due with this many entries, or about this many bytes.
-const PACK_ENTRIES: usize = 1_024;
-const PACK_BYTES: u64 = 12 << 20;
+pub const PACK_ENTRIES: usize = 1_024;
+pub const PACK_BYTES: u64 = 12 << 20;
 /// The packs of a backlog that are uploaded at once. One TCP connection may be too slow for a distant store.
 const PARALLEL: usize = 8;
 /// A summary is due after this many packs, or this many bytes of messages.

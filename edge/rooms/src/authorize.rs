@@ -10,7 +10,7 @@ use longspan_access::{
 };
 use longspan_clock::{unix_ms, unix_time};
 use longspan_proto::{
-    ids::{NodeId, Room, Stream},
+    ids::{NodeId, Room, RoomName, Stream},
     stream_key::{Error as KeyError, StreamKey},
 };
 use longspan_relay::pools::{Slot, User};
@@ -137,7 +137,7 @@ impl Rooms {
             .room
             .as_ref()
             .filter(|_| attends && permit.marks.is_none())
-            && let Err(why) = self.node.check_snapshot(room.name())
+            && let Some(why) = self.why_to_wait(room.name())
             && room.settings(ELECTION_WAIT).await.is_none()
         {
             return Err(Denied::SettingsUnavailable(why));
@@ -159,6 +159,13 @@ impl Rooms {
             self.check_control(&mut permit, true)?;
         }
         Ok(permit)
+    }
+
+    /// Why a room's settings are unknown, if its users have to wait for them. They do whenever relays can tell them.
+    fn why_to_wait(&self, room: &RoomName) -> Option<String> {
+        let can_ask = self.node.knowledge().check().is_ok() && !self.node.attached().is_empty();
+        let silent = can_ask.then(|| "neither a controller nor a relay answers".to_owned());
+        self.node.check_snapshot(room).err().or(silent)
     }
 
     /// Checks whether the user of an open session may publish or watch a stream. The token is not checked again.

@@ -298,6 +298,15 @@ async fn a_restarted_edge_calls_the_saved_webhook_or_admits_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_user_waits_for_the_relays_while_the_controller_is_silent() {
+    let ([edge, _], _relay) = country().await;
+    edge.controller.withhold_rooms();
+    let permit = edge.admit(&token("anna", json!({})), None).await.unwrap();
+    let room = edge.edge.streams().rooms.find(&permit.access.room);
+    assert!(room.unwrap().state().borrow().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn relays_know_the_stream_keys() {
     let ([edge, _], _relay) = country().await;
     let (newer, stream) = ("lsk-111111-y38d-jqw1-6bgn-tz49", Some("teacher"));

@@ -76,6 +76,11 @@ impl World {
     }
 
     fn review_user(&mut self, at: usize) {
+        let now_ms = self.control_time().unix_ms;
+        let last = self.records.users[at].visits.last_mut();
+        if let Some(visit) = last.filter(|visit| visit.left_ms.is_none()) {
+            visit.served_ms = now_ms;
+        }
         let user = &self.records.users[at];
         let (edge, stream) = (user.edge, &self.streams[user.stream]);
         let (room, published) = (

@@ -167,6 +167,16 @@ impl Classes {
             } else if register.end.is_some() && !register.is_complete {
                 register.complete(logs.attendees(room).await?);
             }
+            if known.is_none()
+                && register.end.as_ref().is_some_and(|end| end.seq <= cursor)
+                && let Some(stored) = self
+                    .all
+                    .find(&class_id(room, register.class_ms), "")
+                    .await?
+            {
+                self.store(logs, Class::clone(&stored), register).await?;
+                continue;
+            }
             let class = Class {
                 tenant: room.tenant.clone(),
                 room: room.room.clone(),
@@ -220,10 +230,10 @@ impl Classes {
         register: Register,
     ) -> Result<(), Error> {
         let (id, mut lists) = (class_id(&class.name(), class.started_ms), Vec::new());
-        let (is_new, is_amended) = (class.end.is_none(), register.is_amended());
+        let (known, is_amended) = (class.end.clone(), register.is_amended());
         let witnesses = self.witnesses(&class, &register).await?;
         if let Some((mut end, visitors)) = register.finish(&witnesses) {
-            if is_new {
+            if known.is_none() {
                 let (confirmed, own) = self
                     .ask_edges(logs, &class, &end, &witnesses.presence)
                     .await?;
@@ -257,9 +267,11 @@ impl Classes {
             self.cx.change(|tx| Ok(save(tx, chunk)?)).await?;
         }
         let stored = self.cx.change(|tx| {
-            // One that was taken for lost is corrected.
-            let before = self.all.get(tx, &id)?.and_then(|before| before.end);
+            let before = self.all.get(tx, &id)?;
+            // It may have moved to the database.
+            let before = before.map_or_else(|| known.clone(), |before| before.end);
             let mut class = class.clone();
+            // One that was taken for lost is corrected.
             match (before.filter(|end| end.reason != LOST), &mut class.end) {
                 (None, _) => {}
                 (Some(mut before), Some(new)) if is_amended => {

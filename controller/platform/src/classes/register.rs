@@ -114,7 +114,9 @@ pub fn confirmations(
     end: &End,
     reported: Vec<String>,
 ) -> Confirmations {
-    let from_own = registers.iter().skip_while(|it| it.class_ms != class_ms);
+    // The journal may have dropped its events.
+    let first = registers.iter().position(|it| it.class_ms == class_ms);
+    let from_own = registers[first.unwrap_or(0)..].iter();
     let (own, later): (Vec<_>, Vec<_>) = from_own.partition(|it| it.class_ms == class_ms);
     if own
         .iter()
@@ -315,8 +317,13 @@ impl Register {
         });
         // If they have left before any edge knew of it, the class has lasted that long.
         end.at_ms = last_ms;
-        let joins = visitors.iter().map(|Visitor(_, _, first_ms, ..)| *first_ms);
-        end.first_joined_ms = joins.min().filter(|ms| ms + LATE_MS < class_ms);
+        let earlier = visitors
+            .iter()
+            .filter_map(|Visitor(_, _, first_ms, left_ms, ..)| {
+                (first_ms + LATE_MS < class_ms || (1..class_ms).contains(left_ms))
+                    .then_some(*first_ms)
+            });
+        end.first_joined_ms = earlier.min();
         end.participants = visitors.len() as u32;
         end.participant_ms = visitors.iter().map(|Visitor(.., total_ms)| total_ms).sum();
         Some((end, visitors))

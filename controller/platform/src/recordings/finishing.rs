@@ -4,7 +4,7 @@ use longspan_api::RoomEventType;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::ids::NodeId;
 
-use super::recording::{Facts, Recorder, Recording};
+use super::recording::{Facts, Recorder, Recording, Sequel};
 use crate::{
     jobs::placement::choose,
     stores::moves::{GONE_MS, Worker},
@@ -70,13 +70,20 @@ impl Recording {
         }
         let Some((is_done, summary)) = self
             .worker_status(facts.edges)
-            .and_then(|it| Some((it.is_done, it.summary?)))
+            .and_then(|it| Some((it.is_done, it.summary.clone()?)))
         else {
             return;
         };
         let withheld = self.withheld();
         let is_confirmed = !self.progress.needs_finish && self.forget_given();
         let it = &mut self.progress;
+        for found in &summary.sequels {
+            it.sequels.entry(found.id.clone()).or_insert(Sequel {
+                started_ms: found.started_ms,
+                ended_ms: found.ended_ms,
+                is_listed: false,
+            });
+        }
         let is_changed =
             is_confirmed || (it.gaps, it.missing_ms) != (summary.gaps, summary.missing_ms);
         let away = it.recorders.iter().find(|recorder| !recorder.is_done);

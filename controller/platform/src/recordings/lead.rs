@@ -113,6 +113,7 @@ impl Feature for Recordings {
     async fn start(&self) -> Result<bool, Error> {
         self.adopt_orphans().await?;
         self.start_successors().await?;
+        self.list_sequels().await?;
         if let Err(why) = self.stores.note_directories().await {
             tracing::debug!(%why, "cannot store the edges' directories");
         }

@@ -33,6 +33,7 @@ enum Class {
 impl Recording {
     /// Takes all steps that are due.
     pub fn advance(&mut self, facts: &Facts) {
+        self.note_room_end(facts.room);
         if self.awaits_reports(facts.now_ms) {
             return;
         } else if self.phase() == Phase::Recording {
@@ -70,6 +71,16 @@ impl Recording {
             }
         }
         self.advance_move(facts);
+    }
+
+    /// A recorder that learns of the room's end late may have stored the next class.
+    fn note_room_end(&mut self, room: &RoomActivity) {
+        let it = &mut self.progress;
+        let may_grow = it.finished == 0 || it.recorders.iter().any(|it| !it.is_done);
+        if it.class_ended_ms == 0 && room.ended_ms > self.started_ms && may_grow {
+            it.class_ended_ms = room.ended_ms;
+            it.needs_finish |= it.worker.is_some();
+        }
     }
 
     /// Ends it with its class.

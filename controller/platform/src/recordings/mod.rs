@@ -4,6 +4,7 @@
 //! * `lead`: drives these, and sends the events; `retention`: its end.
 //! * `publications`: what it must have; `confirmations`: who vouches for that. `moving`: to another store. `recovery`: after a restore.
 //! * `rules`: what edges need without a controller. `adoption`, `outage`: what they have done meanwhile.
+//! * `sequels`: what recorders have stored of the next class.
 //! * `policies`: settings. `only_copies`: which edge has the only copy.
 //! * `links`: what replays are requested with. `view`: for the operator API.
 //! * `exporting`: as one file. `egress`: for LiveKit's API.
@@ -27,6 +28,7 @@ mod recovery;
 mod residencies;
 mod retention;
 mod rules;
+mod sequels;
 mod tasks;
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,6 @@ use longspan_api as api;
 use longspan_clock::unix_ms;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::ids::{Room, RoomName, Tenant};
-use longspan_room::recording::CACHED_MS;
 use longspan_store::{Author, Limit, Resource, Table, Transaction, archive::Retention};
 use serde::{Deserialize, Serialize};
 
@@ -84,14 +83,13 @@ pub(super) fn is_automatic(policies: &Table<Policy>, room: &RoomName) -> bool {
     of_room(policies, room).auto == Some(true)
 }
 
-/// When an automatic recording was due: with the room's oldest stream, unless the policy came later.
+/// When a room's automatic recording was due, if that was before now.
 pub(super) fn due_ms(
     policies: &Table<Policy>,
     name: &RoomName,
     room: &RoomActivity,
 ) -> Option<u64> {
-    let auto_ms = of_room(policies, name).auto_ms;
-    room.published_ms.filter(|ms| auto_ms <= ms + CACHED_MS)
+    longspan_room::recording::due_ms(room.published_ms?, of_room(policies, name).auto_ms)
 }
 
 /// How long recordings are kept.

@@ -146,6 +146,9 @@ pub enum Phase {
 pub struct Progress {
     /// Its end.
     pub ended_ms: u64,
+    /// The end of its class, if that is known while a recorder can still deliver something.
+    #[serde(skip_serializing_if = "is_default")]
+    pub class_ended_ms: u64,
     /// The country of its store or directory.
     pub country: String,
     /// The residency of its room's policy, if that is deleted after the class.
@@ -235,6 +238,24 @@ pub struct Progress {
     /// The edges of its class that may have published more than is known.
     #[serde(skip_serializing_if = "is_default")]
     pub confirmations: BTreeMap<NodeId, Confirmation>,
+    /// What its recorders have stored of later classes, by the IDs of the recordings that have it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sequels: BTreeMap<String, Sequel>,
+    /// The ID of the recording whose sequel it is.
+    #[serde(skip_serializing_if = "is_default")]
+    pub follows: Option<String>,
+}
+
+/// A recording that a finish has written beside this one.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sequel {
+    /// Its beginning.
+    pub started_ms: u64,
+    /// Its end.
+    pub ended_ms: u64,
+    /// It has become a [`Recording`].
+    pub is_listed: bool,
 }
 
 /// Whether an edge has reported all that was published there.
@@ -397,6 +418,7 @@ impl Recording {
     pub(super) fn is_in_doubt(&self) -> bool {
         let mut confirmations = self.progress.confirmations.values();
         self.progress.has_unchecked
+            || self.progress.follows.is_some()
             || self.was_unobserved()
             || confirmations.any(|it| *it != Confirmation::Given)
     }
@@ -430,6 +452,7 @@ impl Recording {
             || it.is_displaced
             || !it.events.is_empty()
             || it.moving.is_some()
+            || it.sequels.values().any(|it| !it.is_listed)
             || (it.confirmations.values()).any(|it| *it == Confirmation::Awaited)
             || self.pending_export().is_some()
             || it.recorders.iter().any(|it| !it.is_done)

@@ -70,7 +70,8 @@ impl Recordings {
             }
         }
         for (scope, policy) in policies.all().filter(|(_, policy)| policy.auto.is_some()) {
-            rules.entry(scope.clone()).or_default().auto = policy.auto;
+            let rule = rules.entry(scope.clone()).or_default();
+            (rule.auto, rule.auto_ms) = (policy.auto, policy.auto_ms);
         }
         for (scope, recording) in stopped {
             rules.entry(scope.clone()).or_default().stopped = Some(recording.clone());

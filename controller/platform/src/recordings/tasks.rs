@@ -44,6 +44,7 @@ impl Recording {
             room: self.room.to_string(),
             started_ms: self.started_ms,
             ended_ms: self.progress.ended_ms,
+            class_ended_ms: self.progress.class_ended_ms,
             bucket: bucket.cloned(),
             recorders: self
                 .progress

@@ -37,6 +37,8 @@ struct World {
     recording: Recording,
     /// What the last manifest was written from.
     finished: StoredRecording,
+    /// What each finish reports.
+    summary: RecordingSummary,
 }
 
 impl World {
@@ -54,6 +56,7 @@ impl World {
             absent: Default::default(),
             recording: decode(stored).unwrap(),
             finished: StoredRecording::default(),
+            summary: RecordingSummary::default(),
         }
     }
 
@@ -82,7 +85,7 @@ impl World {
                     .map(|(_, job)| JobStatus {
                         id: job.id.clone(),
                         is_done: !matches!(&job.task, Some(Task::Record(it)) if it.ended_ms == 0),
-                        summary: Some(RecordingSummary::default()),
+                        summary: Some(self.summary.clone()),
                         ..JobStatus::default()
                     });
                 let report = edge.report.insert(JobStatuses::default());
@@ -305,6 +308,57 @@ fn a_recorder_that_returns_late_causes_another_finish_and_a_deletion_waits_for_i
         );
         assert!(!world.recording.has_work());
     }
+}
+
+#[test]
+fn a_finish_knows_the_first_end_of_the_room() {
+    let mut world = World::new();
+    world.run(1_000);
+    let lost = world.recording_edges()[0].info.id.clone();
+    world.edges.get_mut(&lost).unwrap().is_lost = true;
+    let ended_ms = world.now_ms;
+    for _ in 0..2 {
+        world.room.ended_ms = world.now_ms;
+        world.run(30_000);
+    }
+    world.edges.get_mut(&lost).unwrap().is_lost = false;
+    world.run(3_000);
+    assert_eq!(world.recording.progress.finished, 2);
+    assert_eq!(world.finished.class_ended_ms, ended_ms);
+}
+
+#[test]
+fn a_sequel_is_listed_once_and_never_called_complete() {
+    let mut world = World::new();
+    world.summary.sequels.push(StoredRecording {
+        id: "rec-00000001388000000".into(),
+        started_ms: 5_000,
+        ended_ms: 9_000,
+        ..StoredRecording::default()
+    });
+    world.run(9_000);
+    world.room.ended_ms = 2_000;
+    world.run(3_000);
+    world.recording.progress.events.clear();
+    assert!(world.recording.has_work());
+    let [sequel] = world
+        .recording
+        .take_sequels(world.now_ms)
+        .try_into()
+        .unwrap();
+    world.recording.verify(world.now_ms);
+    world.run(3_000);
+    assert_eq!(world.recording.take_sequels(world.now_ms), []);
+    assert!(!world.recording.has_work());
+
+    (world.recording, world.summary) = (sequel, RecordingSummary::default());
+    world.run(3_000);
+    assert_eq!(world.events(), [RoomEventType::RecordingReady]);
+    assert_eq!(
+        (world.finished.started_ms, world.finished.ended_ms),
+        (5_000, 9_000)
+    );
+    assert!(!world.recording.is_complete());
 }
 
 #[test]

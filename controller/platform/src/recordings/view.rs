@@ -89,6 +89,11 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
     if let Some(why) = recording.withheld().filter(|_| it.failure.is_none()) {
         problems.push(why.into());
     }
+    if let Some(earlier) = &it.follows {
+        problems.push(format!(
+            "it may be incomplete: it is what the recorders of {earlier} stored before they learned that their class had ended"
+        ));
+    }
     if recording.was_unobserved() {
         problems.push("it may be incomplete: no recorder followed the room for all the time without a controller".into());
     }

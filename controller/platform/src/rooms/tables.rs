@@ -130,7 +130,7 @@ impl Tables {
     ) -> Result<RoomAction, Error> {
         let state = self.state(tx, room, request.identity(), now_ms)?;
         let action = longspan_room::decide(&state, request, Details::default(), now_ms);
-        self.apply(tx, room, &action, now_ms)?;
+        self.apply(tx, room, &action, longspan_room::apply, now_ms)?;
         Ok(action)
     }
 
@@ -160,10 +160,11 @@ impl Tables {
         let is_permission =
             matches!(&action.change, Some(Change::Restrict(new)) if new.permissions.is_some());
         let overtaken_ms = self.controls.get(tx, room)?.and_then(|it| it.overtaken_ms);
-        let effect = match is_overtaken || (is_permission && overtaken_ms >= Some(action.at_ms)) {
-            true => Effect::Void,
-            false => self.apply(tx, room, action, now_ms)?,
+        let rule = match is_overtaken || (is_permission && overtaken_ms >= Some(action.at_ms)) {
+            true => longspan_room::apply_overtaken,
+            false => longspan_room::apply,
         };
+        let effect = self.apply(tx, room, action, rule, now_ms)?;
         if effect == Effect::Void && matches!(action.change, Some(Change::End(_))) {
             self.update(tx, room, |it| {
                 it.overtaken_ms = overtaken_ms.max(Some(action.at_ms))
@@ -224,6 +225,7 @@ impl Tables {
         tx: &mut Transaction,
         room: &RoomName,
         action: &RoomAction,
+        rule: fn(&mut RoomControl, &RoomAction) -> bool,
         now_ms: u64,
     ) -> Result<Effect, Error> {
         let identity = match &action.change {
@@ -232,7 +234,7 @@ impl Tables {
         };
         let before = self.state(tx, room, identity, now_ms)?;
         let mut state = before.clone();
-        if !longspan_room::apply(&mut state, action) {
+        if !rule(&mut state, action) {
             return Ok(Effect::Void);
         } else if state == before {
             return Ok(Effect::Unchanged);

@@ -8,7 +8,7 @@ use longspan_proto::{
     control::{RecorderReport, RoomAction, RoomState, room_action::Change},
     ids::RoomName,
     share,
-    snapshot::{RECORDING, RecordingRule},
+    snapshot::RecordingRule,
 };
 use longspan_room::recording::{CACHED_MS, start_ms};
 use longspan_rooms::Room;
@@ -245,31 +245,6 @@ impl Recorder {
         };
         self.streams.node.act(action).map_err(Unavailable)?;
         self.streams.node.store_actions().await.map_err(Unavailable)
-    }
-
-    /// The room's own rule over its tenant's.
-    pub(super) async fn rule(&self, name: &RoomName) -> Result<RecordingRule, String> {
-        self.streams.node.knowledge().check()?;
-        let keys = [
-            format!("{RECORDING}{}", name.tenant),
-            format!("{RECORDING}{name}"),
-        ];
-        let (tenants, own) = tokio::try_join!(self.look_up(&keys[0]), self.look_up(&keys[1]))?;
-        let tenants = tenants.ok_or_else(|| format!("tenant {} is unknown", name.tenant))?;
-        let own = own.unwrap_or_default();
-        Ok(RecordingRule {
-            auto: own.auto.or(tenants.auto),
-            stores: tenants.stores,
-            stopped: own.stopped,
-        })
-    }
-
-    async fn look_up(&self, key: &str) -> Result<Option<RecordingRule>, String> {
-        let value = self.streams.node.look_up(key).await?;
-        let rule = value
-            .map(|value| serde_json::from_slice(&value))
-            .transpose();
-        rule.map_err(|why| format!("cannot read {key}: {why}"))
     }
 
     /// Why this edge cannot record the room, if it cannot.

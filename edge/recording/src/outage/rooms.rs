@@ -12,7 +12,7 @@ use longspan_clock::unix_ms;
 use longspan_proto::{
     backoff::Backoff, control::RoomState, ids::RoomName, snapshot::RecordingRule,
 };
-use longspan_room::recording::{CACHED_MS, Class, LONGEST_MS, stop_applies};
+use longspan_room::recording::{CACHED_MS, Class, LONGEST_MS, due_ms, stop_applies};
 use longspan_rooms::{Room, survey::Question};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::recorder::Recorder;
 
-const TICK: Duration = Duration::from_millis(500);
+pub(super) const TICK: Duration = Duration::from_millis(500);
 /// The edge acts when it has had no controller for this long. The caches cover that.
 const CUT_OFF: Duration = Duration::from_secs(3);
 /// A controller that has confirmed no snapshot for this long has lost its store, and counts as none.
@@ -52,12 +52,17 @@ impl Recorder {
         let (node, mut ticks) = (&self.streams.node, interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut names, mut followers) = (HashSet::new(), FuturesUnordered::new());
+        let (mut served, mut keepers) = (HashSet::new(), FuturesUnordered::new());
         let mut connected = Instant::now();
         loop {
             tokio::select! {
                 _ = ticks.tick() => {}
                 Some(name) = followers.next() => {
                     names.remove::<RoomName>(&name);
+                    continue;
+                }
+                Some(name) = keepers.next() => {
+                    served.remove::<RoomName>(&name);
                     continue;
                 }
             }
@@ -69,6 +74,9 @@ impl Recorder {
             self.is_cut_off
                 .store(connected.elapsed() >= CUT_OFF, Relaxed);
             for name in self.streams.rooms.names() {
+                if is_on && served.insert(name.clone()) {
+                    keepers.push(self.keep_rule(name.clone()).boxed());
+                }
                 if is_on && !names.contains(&name) && self.followed(&name).is_some() {
                     names.insert(name.clone());
                     followers.push(self.follow_room(name).boxed());
@@ -233,12 +241,12 @@ impl Follower<'_> {
         }
         // The controller may have started nothing because the rule has changed.
         self.rule = None;
-        if self.rule(room.name()).await?.auto != Some(true)
-            || self.stopped(room.name(), state).await?.is_some()
-        {
+        let rule = self.rule(room.name()).await?;
+        if rule.auto != Some(true) || self.stopped(room.name(), state).await?.is_some() {
             return Ok(());
         }
-        if let Err(why) = recorder.begin(room, "", Some(streams[0].claimed_ms)).await {
+        let due_ms = due_ms(streams[0].claimed_ms, rule.auto_ms);
+        if let Err(why) = recorder.begin(room, "", due_ms).await {
             tracing::warn!(room = %room.name(), %why, "cannot record a room");
             let pause = self.phase.backoff.next(RESTART, rand::random());
             self.phase.failed = Some((Instant::now() + pause, state.edges.clone()));

@@ -8,6 +8,7 @@ use longspan_access::auth::Denied;
 use longspan_media::{Kind, VideoSource, flv::Demuxer};
 use longspan_rooms::{Action, Protocol, metrics::rejected};
 use longspan_streams::publish::{End, MediaError, Options, Publisher, Refused};
+use tokio::task::yield_now;
 
 use super::{
     closed::Closed,
@@ -21,6 +22,9 @@ const RTMP_PUBLISH: Protocol = Protocol {
     sessions: "rtmp_publish",
     ..RTMP
 };
+
+/// What can wait in the buffers of a connection's two ends.
+const WAITING_BYTES: usize = 16 << 20;
 
 impl Connection {
     pub(super) async fn publish(&mut self, target: Target) -> Result<(), Closed> {
@@ -72,6 +76,8 @@ impl Connection {
         let mut elsewhere = pin!(self.elsewhere().fuse());
         let mut demuxer = Demuxer::default();
         let mut missing_config = MissingConfigDetector::default();
+        // Set once the room has ended: how many more bytes are read. Frames from before the end may wait, as after a pause.
+        let mut rest: Option<usize> = None;
         loop {
             while let Some(event) = self.next_event() {
                 match event {
@@ -93,13 +99,24 @@ impl Connection {
                     Event::Publish(_) | Event::Play(_) | Event::Ignored(_) => {}
                 }
             }
+            if let Some(rest) = &mut rest {
+                yield_now().await;
+                match self.read().now_or_never() {
+                    Some(Ok(bytes)) if (1..*rest).contains(&bytes) => *rest -= bytes,
+                    _ => return Err(self.reject_publisher(End::Denied(Denied::RoomEnded))),
+                }
+                continue;
+            }
             self.flush().await?;
             tokio::select! {
                 read = self.read() => match read? {
                     0 => return Ok(()),
                     bytes => publisher.received(bytes),
                 },
-                end = publisher.ended() => return Err(self.reject_publisher(end)),
+                end = publisher.ended() => match end {
+                    End::Denied(Denied::RoomEnded) => rest = Some(WAITING_BYTES),
+                    end => return Err(self.reject_publisher(end)),
+                },
                 server = &mut elsewhere => self.redirect(server),
             }
         }

@@ -99,7 +99,12 @@ impl World {
                     !is_earlier(visit) && self.took_part(*edge, visit, end, time)
                 });
                 let due = Vec::from_iter(due.map(|(_, visit)| {
-                    visit.joined_ms.max(time.start)..span(visit).end.min(time.end)
+                    // An edge that is killed during a pause has served nobody since the pause began.
+                    let end_ms = match visit.has_crashed {
+                        true => visit.served_ms,
+                        false => span(visit).end,
+                    };
+                    visit.joined_ms.max(time.start)..end_ms.min(time.end)
                 }));
                 let all = Vec::from_iter(visits.iter().map(|(_, visit)| span(visit)));
                 let tolerance: u64 = visits

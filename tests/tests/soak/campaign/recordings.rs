@@ -141,15 +141,18 @@ fn incomplete(
             .during(time.clone())
             .any(|fault| !matches!(fault, Fault::ScaleIn(_)))
     };
-    let lacks_frames = frames
-        .iter()
-        .any(|frame| frame.has_arrived && !recording.frames.contains(&frame.position));
+    let lacks_frames = frames.iter().any(|frame| {
+        let is_in_gap = recording.gaps.iter().any(|it| it.contains(&frame.sent_ms));
+        (frame.has_arrived || is_in_gap) && !recording.frames.contains(&frame.position)
+    });
     // After a crash nobody knows whether anything is missing.
     let has_crash = faults
         .during(held.time.clone())
         .any(|fault| matches!(fault, Fault::Kill(node) if !node.contains("relay")));
+    // Nobody has followed what was published for a recording that was split from the previous one.
+    let is_sequel = has_problem(&recording.details, "their class had ended");
     if items(&recording.details["problems"]).is_empty()
-        || !(lacks_frames || recording.may_lack_chat || has_crash)
+        || !(lacks_frames || recording.may_lack_chat || has_crash || is_sequel)
         || !recording.gaps.iter().chain([&held.time]).all(is_explained)
     {
         comparison.add(format!(

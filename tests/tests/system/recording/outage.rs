@@ -3,6 +3,7 @@
 use std::fs;
 
 use longspan_api::Recording;
+use longspan_tests::websocket::WebSocket;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -141,6 +142,40 @@ async fn edges_start_resume_and_stop_recordings_and_the_controller_gets_each_onc
         (count("recording.started"), count("recording.failed")),
         (4, 0)
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edge_that_has_lost_its_relays_too_records_by_the_policy() {
+    let folder = TempDir::new().unwrap();
+    let file = lesson(folder.path().join("lesson.flv"), 120, "64x64", 1);
+    let backbone = Backbone::start(&["--no-sample", "--regions", "hk"]);
+    let edge = backbone.region("hk");
+    backbone.await_snapshots().await;
+    run(&backbone, "recording policy --auto on");
+    let teach = |room: &str| publish(&file, &format!("{}/live/{room}/teacher", edge.rtmp), 1);
+    let _earlier = teach("earlier");
+    let url = link(&edge.http, "earlier").await;
+    eventually("something is stored", async || {
+        !items(&manifest(&url).await["streams"]).is_empty()
+    })
+    .await;
+    let messages = format!("{}/rooms/math/messages", edge.http);
+    let _student = WebSocket::connect(&messages, &[]).await.unwrap();
+    run(&backbone, "lab node kill controller-1");
+    // By then the edge has also read the policy of the student's room.
+    let _other = teach("art");
+    shown_after(&edge.http, "art", "").await;
+
+    run(&backbone, "lab node kill hk-relay-1");
+    let _teacher = teach("math");
+    let id = shown_after(&edge.http, "math", "").await;
+    run(&backbone, "lab node restart hk-relay-1");
+    run(&backbone, "lab node restart controller-1");
+    eventually("the controller leads", async || {
+        backbone.run(&["recording", "ls"]).0 == 0
+    })
+    .await;
+    newest(&backbone, "math", "it is listed", |it| it["id"] == id).await;
 }
 
 mod soak {

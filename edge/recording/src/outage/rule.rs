@@ -1,0 +1,82 @@
+//! The rule by which a room is recorded. Relays have it, and an edge keeps a copy in case it loses them.
+
+use std::time::Duration;
+
+use longspan_proto::{
+    ids::RoomName,
+    snapshot::{RECORDING, RecordingRule},
+};
+use tokio::time::sleep;
+
+use super::{actions::announced, rooms::TICK};
+use crate::recorder::Recorder;
+
+/// After a recording's end, relays know within this time whether it was stopped on request.
+const SETTLED: Duration = Duration::from_secs(3);
+
+impl Recorder {
+    /// The relays' answer, or else the copy.
+    pub(super) async fn rule(&self, name: &RoomName) -> Result<RecordingRule, String> {
+        let node = &self.streams.node;
+        node.knowledge().check()?;
+        let copy = self.rules.lock().get(name).cloned();
+        if let Some(copy) = copy.clone().filter(|_| node.attached().is_empty()) {
+            return Ok(copy);
+        }
+        let answer = self.ask_for_rule(name).await;
+        if let (Ok(answer), Some(copy)) = (&answer, self.rules.lock().get_mut(name)) {
+            copy.clone_from(answer);
+        }
+        answer.or_else(|why| copy.ok_or(why))
+    }
+
+    /// Has a copy whenever the room is not being recorded. Returns when this edge no longer serves it.
+    pub(super) async fn keep_rule(&self, name: RoomName) -> RoomName {
+        let is_recorded = || {
+            let room = self.streams.rooms.find(&name)?;
+            let state = room.state().borrow().clone();
+            Some(state.as_deref().and_then(announced).is_some())
+        };
+        let mut was_recorded = false;
+        while let Some(is_recorded) = is_recorded() {
+            if std::mem::replace(&mut was_recorded, is_recorded) || is_recorded {
+                self.rules.lock().remove(&name);
+                sleep(if is_recorded { TICK } else { SETTLED }).await;
+                continue;
+            }
+            if !self.rules.lock().contains_key(&name)
+                && let Ok(rule) = self.ask_for_rule(&name).await
+            {
+                self.rules.lock().insert(name.clone(), rule);
+            }
+            sleep(TICK).await;
+        }
+        self.rules.lock().remove(&name);
+        name
+    }
+
+    /// The room's own rule over its tenant's.
+    async fn ask_for_rule(&self, name: &RoomName) -> Result<RecordingRule, String> {
+        let keys = [
+            format!("{RECORDING}{}", name.tenant),
+            format!("{RECORDING}{name}"),
+        ];
+        let (tenants, own) = tokio::try_join!(self.look_up(&keys[0]), self.look_up(&keys[1]))?;
+        let tenants = tenants.ok_or_else(|| format!("tenant {} is unknown", name.tenant))?;
+        let own = own.unwrap_or_default();
+        Ok(RecordingRule {
+            auto: own.auto.or(tenants.auto),
+            auto_ms: own.auto.map_or(tenants.auto_ms, |_| own.auto_ms),
+            stores: tenants.stores,
+            stopped: own.stopped,
+        })
+    }
+
+    async fn look_up(&self, key: &str) -> Result<Option<RecordingRule>, String> {
+        let value = self.streams.node.look_up(key).await?;
+        let rule = value
+            .map(|value| serde_json::from_slice(&value))
+            .transpose();
+        rule.map_err(|why| format!("cannot read {key}: {why}"))
+    }
+}
