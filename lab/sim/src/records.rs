@@ -59,8 +59,8 @@ pub(crate) struct Session {
 pub(crate) struct Visit {
     pub joined_ms: u64,
     pub left_ms: Option<u64>,
-    /// When its edge last ran.
-    pub served_ms: u64,
+    /// Since when its edge is paused, or was when it ended.
+    pub paused_ms: Option<u64>,
     /// It has ended with its edge's process.
     pub has_crashed: bool,
     /// When she got a frame, and from which edge.

@@ -69,18 +69,20 @@ impl World {
     /// Admits an edge's users, and ends their sessions.
     pub(crate) fn review_users(&mut self, edge: usize) {
         for user in 0..self.records.users.len() {
-            if self.records.users[user].edge == edge && self.runs(edge) {
+            if self.records.users[user].edge != edge {
+                continue;
+            } else if self.runs(edge) {
                 self.review_user(user);
+            }
+            let paused_ms = Some(self.control_time().unix_ms).filter(|_| !self.runs(edge));
+            let last = self.records.users[user].visits.last_mut();
+            if let Some(visit) = last.filter(|visit| visit.left_ms.is_none()) {
+                visit.paused_ms = paused_ms.map(|ms| visit.paused_ms.unwrap_or(ms));
             }
         }
     }
 
     fn review_user(&mut self, at: usize) {
-        let now_ms = self.control_time().unix_ms;
-        let last = self.records.users[at].visits.last_mut();
-        if let Some(visit) = last.filter(|visit| visit.left_ms.is_none()) {
-            visit.served_ms = now_ms;
-        }
         let user = &self.records.users[at];
         let (edge, stream) = (user.edge, &self.streams[user.stream]);
         let (room, published) = (

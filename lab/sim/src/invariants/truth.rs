@@ -99,11 +99,9 @@ impl World {
                     !is_earlier(visit) && self.took_part(*edge, visit, end, time)
                 });
                 let due = Vec::from_iter(due.map(|(_, visit)| {
-                    // An edge that is killed during a pause has served nobody since the pause began.
-                    let end_ms = match visit.has_crashed {
-                        true => visit.served_ms,
-                        false => span(visit).end,
-                    };
+                    // An edge that is killed during a pause, or just after it, has served nobody since the pause began.
+                    let paused_ms = visit.paused_ms.filter(|_| visit.has_crashed);
+                    let end_ms = paused_ms.unwrap_or(span(visit).end);
                     visit.joined_ms.max(time.start)..end_ms.min(time.end)
                 }));
                 let all = Vec::from_iter(visits.iter().map(|(_, visit)| span(visit)));
