@@ -47,7 +47,7 @@ def link(room: str, identity: str, role: str) -> str:
 
 
 def start(room: str, teacher: str, students: list[str]) -> None:
-    settings = models.CreateRoomRequest(room=room, max_participants=30, end_when_empty_s=600, start_empty=True)
+    settings = models.CreateRoomRequest(room=room, max_participants=30, end_when_empty_s=600)
     checked(create_room.sync(client=client, body=settings))
     for identity in [teacher, *students]:
         print(identity, link(room, identity, "teacher" if identity == teacher else "student"))

@@ -27,7 +27,7 @@ pub fn start_ms(now_ms: u64, due_ms: Option<u64>, earlier_ms: u64) -> u64 {
 }
 
 /// What has been seen of a room during one recording, or since its stop.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Class {
     /// It has had a stream.
     pub has_begun: bool,

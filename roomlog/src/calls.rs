@@ -300,6 +300,7 @@ fn host_request(
         Request::QueryHeld { session } => Command::QueryHeld { room, session },
         Request::Roster(roster) => Command::SetRoster { room, roster },
         Request::Events(report) => Command::journal(room, Change::Report(report)),
+        Request::BeginClass { after_ms } => Command::BeginClass { room, after_ms },
         Request::Heartbeat { session } => {
             return HostRequest::Heartbeat {
                 group,
@@ -379,6 +380,8 @@ fn state_parts(state: Snapshot) -> impl Iterator<Item = StatePart> {
     std::iter::once(begin)
         .chain(split(state.keys).map(StatePart::Keys))
         .chain(split(state.history).map(StatePart::History))
+        .chain(state.class.map(StatePart::Class))
+        .chain(split(state.chat).map(StatePart::Chat))
         .chain(std::iter::once(StatePart::End))
 }
 
@@ -467,6 +470,7 @@ mod tests {
             at: 7,
             keys: keys.clone(),
             history: history.clone(),
+            ..Snapshot::default()
         })
         .collect();
         assert_eq!(parts[0], StatePart::Begin { seq: 20, at: 7 });

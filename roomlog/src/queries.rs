@@ -93,6 +93,10 @@ impl Queries {
             Ok::<_, NameError>(RoomName { tenant, room })
         });
         let room = room.map_err(|why| why.to_string());
+        if query.class_after_ms > 0 {
+            self.begin_class(group, room.clone()?, query.class_after_ms)
+                .await?;
+        }
         match query.request.ok_or("its version lacks the request")? {
             Request::Pending(_) => self.inspect(group, |it| pending(it, room.ok())).await,
             Request::Journal(page) => {
@@ -129,6 +133,17 @@ impl Queries {
                 self.inspect(group, read).await?
             }
         }
+    }
+
+    async fn begin_class(&self, group: u64, room: RoomName, after_ms: u64) -> Result<(), String> {
+        let name = room.clone();
+        let has_begun =
+            move |it: &StateMachine| it.room(&name).is_some_and(|it| it.has_begun(after_ms));
+        if !self.inspect(group, has_begun).await? {
+            self.propose(group, Command::BeginClass { room, after_ms })
+                .await?;
+        }
+        Ok(())
     }
 
     async fn inspect<T: Send + 'static>(
@@ -288,10 +303,15 @@ fn history(
     room: &RoomName,
     page: &control::HistoryPage,
 ) -> Result<GroupReply, String> {
-    let room = served(state, room)?;
-    let retained = room.and_then(|room| room.messages_after(room.first_retained() - 1));
-    let wanted = (retained.into_iter().flatten()).filter(|message| message.seq > page.after);
-    Ok(without_presence(wanted, page.limit))
+    let room = served(state, room)?.into_iter();
+    let is_new = |message: &&Envelope| message.seq > page.after;
+    if page.to_ms == 0 {
+        let retained = room.flat_map(Room::retained);
+        return Ok(without_presence(retained.filter(is_new), page.limit));
+    }
+    let chat = room.flat_map(Room::all_chat).filter(is_new);
+    let chat = chat.filter(|message| (page.from_ms..=page.to_ms).contains(&message.at));
+    Ok(without_presence(chat, page.limit))
 }
 
 fn keys(

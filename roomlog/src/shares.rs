@@ -59,7 +59,7 @@ impl Shares {
             Command::Skip { room, session, .. } => self
                 .take(state, room, false, 0)
                 .map_err(answer(*session, 0)),
-            Command::Hold { room, until } if *until > 0 => self
+            Command::Hold { room, until: 1.. } | Command::BeginClass { room, .. } => self
                 .take(state, room, false, 0)
                 .map_err(answer(SessionId([0; 16]), 0)),
             _ => Ok(()),

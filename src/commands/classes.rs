@@ -8,7 +8,7 @@ use longspan_command::{Context, Outcome, Watch, fields, http::escape, output, ta
 
 use super::{
     changes::{Audit, with_query},
-    printable,
+    messages, pages, printable,
     recordings::{keep, keep_text},
     room_events,
     usage::Period,
@@ -55,6 +55,11 @@ pub enum Verb {
         )]
         utc_offset: Option<f64>,
     },
+    /// List a class's chat and other `log` messages, for at least an hour after its end
+    Messages {
+        /// The ID, as listed by `longspan class ls`
+        id: String,
+    },
     /// Show or set how long a tenant's classes are kept, with their attendance and usage
     Retention {
         /// The tenant [default: that of the app token, or `default`]
@@ -94,6 +99,11 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             let json = api.get(&format!("/classes/{}", escape(&id))).await?;
             let lists = ["missing_attendance", "missing_usage"];
             printable::show_whole(context.format, json, &lists, show)
+        }
+        Verb::Messages { id } => {
+            let path = format!("/classes/{}/messages", escape(&id));
+            let json = pages::all_at(&api, |query| with_query(&path, query), None).await?;
+            output::show(context.format, &json, messages::list)
         }
         Verb::Attendance {
             id,

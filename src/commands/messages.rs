@@ -88,7 +88,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     Ok(())
 }
 
-fn list(RoomMessages { messages, .. }: RoomMessages) -> String {
+pub fn list(RoomMessages { messages, .. }: RoomMessages) -> String {
     table! { message in &messages;
         "SEQ" => message.seq,
         "TIME" => output::utc_time(message.at_ms),

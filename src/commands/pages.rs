@@ -9,11 +9,20 @@ use super::room_name::Name;
 const LIMIT: &str = "1000";
 
 /// One response whose arrays are those of all pages, so fields that this version does not know are kept.
-pub async fn all(api: &Api, room: &Name, below: &str, mut after: Option<String>) -> Outcome<Value> {
+pub async fn all(api: &Api, room: &Name, below: &str, after: Option<String>) -> Outcome<Value> {
+    all_at(api, |query| room.path_with(below, query), after).await
+}
+
+/// The same for any `path`, which gets each page's query.
+pub async fn all_at(
+    api: &Api,
+    path: impl Fn(&[(&str, Option<&str>)]) -> String,
+    mut after: Option<String>,
+) -> Outcome<Value> {
     let mut all = Map::new();
     loop {
         let query = [("limit", Some(LIMIT)), ("after", after.as_deref())];
-        let mut page: Map<String, Value> = api.read(&room.path_with(below, &query)).await?;
+        let mut page: Map<String, Value> = api.read(&path(&query)).await?;
         let next = page.remove("next").filter(|next| !next.is_null());
         let next = next.map(|next| output::text(&next));
         for (field, value) in page {

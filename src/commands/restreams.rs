@@ -36,6 +36,9 @@ pub enum Verb {
         /// Prefer an edge in this country, such as US
         #[arg(long, value_name = "CODE")]
         country: Option<String>,
+        /// Also send the stream in later classes; otherwise the destination is removed when its class is over
+        #[arg(long)]
+        permanent: bool,
         /// The room's tenant [default: that of the app token, or `default`]
         #[arg(long)]
         tenant: Option<String>,
@@ -71,6 +74,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             audio,
             region,
             country,
+            permanent,
             tenant,
             audit,
         } => {
@@ -85,6 +89,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 key,
                 region,
                 country,
+                permanent,
                 reason,
                 owner,
             };

@@ -48,7 +48,7 @@ pub struct Create {
     /// When video renditions are transcoded [default: on_demand]
     #[arg(long, value_name = "WHEN", value_parser = ["on_demand", "always", "off"])]
     transcoding: Option<String>,
-    /// Begin without the messages and state of earlier classes [default: the tenant's setting]
+    /// With =false, the class inherits the messages and state of the one that has ended [default: the tenant's setting]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     start_empty: Option<bool>,
     /// The region that gets its message log now, unless it has one [default: the tenant's home]

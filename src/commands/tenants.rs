@@ -58,7 +58,7 @@ pub struct Settings {
     tenant: String,
     #[command(flatten)]
     audit: Audit,
-    /// Create its rooms without the messages and state of earlier classes
+    /// With =false, each of its classes inherits the messages and state of the one that has ended
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     start_empty: Option<bool>,
     /// Let LiveKit's sessions continue after their tokens have expired; on for a new tenant

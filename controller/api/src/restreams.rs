@@ -24,6 +24,9 @@ pub struct RestreamRequest {
     pub region: Option<String>,
     /// Prefer an edge in this country (ISO 3166-1 alpha-2). Not together with `region`.
     pub country: Option<String>,
+    /// Also send the stream in later classes. Otherwise the destination is removed when its class is over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub permanent: bool,
     /// For the audit log.
     pub reason: Option<String>,
     /// Who makes the change. Only with the admin token.
@@ -76,6 +79,9 @@ pub struct Restream {
     pub region: Option<String>,
     /// The preferred country.
     pub country: Option<String>,
+    /// It also gets the stream in later classes.
+    #[serde(default)]
+    pub permanent: bool,
     /// When it was added, Unix ms.
     pub created_ms: u64,
     /// Who added it.

@@ -40,8 +40,8 @@ pub struct CreateRoomRequest {
     /// When its video is transcoded. Default: `on_demand`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transcoding: Option<Transcoding>,
-    /// Begin without the messages and state of earlier classes. No effect on a room that was created and has not ended.
-    /// Default: the tenant's setting.
+    /// `false`: the class inherits the messages and state of the one that has ended. `true` also clears a room that has opened
+    /// by itself. Default: the tenant's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_empty: Option<bool>,
     /// The region that gets its message log, unless it has one. Default: the tenant's home.

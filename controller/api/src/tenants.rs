@@ -16,7 +16,7 @@ pub struct Tenant {
     pub quotas: Quotas,
     /// The default policy of its rooms.
     pub policy: Option<RequestedPolicy>,
-    /// Whether its rooms are created without the messages and state of earlier classes.
+    /// Whether its classes begin without the messages and state of the class that has ended.
     #[serde(default)]
     pub start_empty: bool,
     /// Whether LiveKit's sessions continue after their tokens have expired.
@@ -101,7 +101,7 @@ pub struct TenantRequest {
     /// Remove the default policy first.
     #[serde(default)]
     pub reset_policy: bool,
-    /// The default of `start_empty` when its rooms are created. A new tenant has `false`.
+    /// The default of `start_empty` for its rooms. Classes start empty unless it is set to `false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_empty: Option<bool>,
     /// Whether LiveKit's sessions continue after their tokens have expired. A new tenant has `true`.

@@ -95,20 +95,22 @@ impl RoomLogs {
         })
     }
 
-    /// One page of a room's retained messages.
+    /// One page of a room's retained messages. With a time: its `log` messages of that time, also of earlier classes.
     pub async fn messages(
         &self,
         room: &RoomName,
+        time: Option<(u64, u64)>,
         after: u64,
         limit: usize,
     ) -> Result<RoomMessages, Error> {
-        let reply = self.query_log(
-            room,
-            Request::History(HistoryPage {
-                after,
-                limit: limit as u32,
-            }),
-        );
+        let (from_ms, to_ms) = time.unwrap_or_default();
+        let page = HistoryPage {
+            after,
+            limit: limit as u32,
+            from_ms,
+            to_ms,
+        };
+        let reply = self.query_log(room, Request::History(page));
         let reply = reply.await?.unwrap_or_default();
         let messages = decode(reply.messages);
         let Page {

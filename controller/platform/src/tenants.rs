@@ -53,7 +53,7 @@ fn view(tenant: &Tenant, stored: &resource::Tenant) -> api::Tenant {
         created_ms: stored.created_ms,
         quotas: stored.quotas,
         policy: policy.map(Into::into),
-        start_empty: stored.start_empty,
+        start_empty: !stored.keeps_state,
         livekit_refresh: stored.livekit_refresh,
         livekit_chat: stored.livekit_chat,
         home: stored.home.as_ref().map(Region::to_string),
@@ -99,6 +99,12 @@ impl Tenants {
             .get(tenant)
             .map(|stored| (**stored).clone());
         Ok(view(tenant, &or_default(tenant, stored)?))
+    }
+
+    /// A tenant's `start_empty`, if that was set.
+    pub(crate) async fn start_empty(&self, tenant: &Tenant) -> Result<Option<bool>, Error> {
+        let stored = self.tenants.read().await?.get(tenant).cloned();
+        Ok(stored.and_then(|it| (it.start_empty || it.keeps_state).then_some(it.start_empty)))
     }
 
     /// A tenant's quotas, from memory.
@@ -170,6 +176,7 @@ impl Tenants {
             };
             set_quotas(&mut stored.quotas);
             stored.start_empty = start_empty.unwrap_or(stored.start_empty);
+            stored.keeps_state = start_empty.map_or(stored.keeps_state, |is_empty| !is_empty);
             stored.livekit_refresh = livekit_refresh.unwrap_or(stored.livekit_refresh);
             stored.livekit_chat = livekit_chat.unwrap_or(stored.livekit_chat);
             stored.home = home.clone().unwrap_or(stored.home);

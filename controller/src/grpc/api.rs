@@ -20,7 +20,10 @@ use tonic::{Request, Status};
 
 use super::{Service, certificate, check_leading, confinement, demands, rejected, services};
 use crate::http::{self, Principal};
-use longspan_platform::{Error, recordings::LinkError};
+use longspan_platform::{
+    Error,
+    recordings::{LinkError, ReplayRights},
+};
 
 /// The longest response to an edge, in bytes; below gRPC's limit for a message.
 const MAX_REPLY: usize = 3 << 20;
@@ -135,10 +138,18 @@ impl Service {
         let recordings = if request.link.is_empty() {
             let room = parse::room("recordings", &request.tenant, &request.room);
             let room = room.map_err(|why| rejected("bad_message", &why))?;
+            let mut rights = ReplayRights {
+                live: !request.only_ended,
+                classes: None,
+            };
+            if let Some(identity) = &request.attendee {
+                let attended = services.classes.attended(&services.logs, &room, identity);
+                rights.classes = Some(attended.await.map_err(refusal)?);
+            }
             let offer = || {
                 services
                     .recordings
-                    .offer(&edge, &room, &request.id, request.avoids_cdn)
+                    .offer(&edge, &room, &request.id, request.avoids_cdn, &rights)
             };
             // Only a recording of this room.
             if let Some(user) = request

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::{Json, response::Response};
 use longspan_api::{
     Attendance, ClassDetails, ClassPath, ClassRetention, ClassRetentionRequest, Classes,
-    ClassesQuery, TenantQuery, TimeZoneQuery,
+    ClassesQuery, RoomMessages, SequenceQuery, TenantQuery, TimeZoneQuery,
 };
 use longspan_store::archive;
 
@@ -51,6 +51,22 @@ pub async fn get_class_attendance(app: Call, path: Path<ClassPath>) -> Reply<Att
             .class_attendance(&path.id, app.own_tenant())
             .await?,
     ))
+}
+
+/// List the `log` messages of a class
+///
+/// They are kept for at least an hour after its end, also when the next class has begun.
+#[utoipa::path(get, path = "/classes/{id}/messages", params(ClassPath, SequenceQuery),
+    responses((status = OK, body = RoomMessages)))]
+pub async fn list_class_messages(
+    app: Call,
+    path: Path<ClassPath>,
+    paging: Paging,
+) -> Reply<RoomMessages> {
+    let (after, limit) = (paging.after_number()?.unwrap_or(0), paging.limit()?);
+    let services = app.services()?;
+    let page = services.class_messages(&path.id, app.own_tenant(), after, limit);
+    Ok(Json(page.await?))
 }
 
 /// Get the attendance of a class as a file for Excel

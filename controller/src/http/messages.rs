@@ -107,6 +107,9 @@ pub async fn list_messages(
     let (after, limit) = (paging.after_number()?.unwrap_or(0), paging.limit()?);
     view_room(&app, room.clone()).await?;
     Ok(Json(
-        app.services()?.logs.messages(&room, after, limit).await?,
+        app.services()?
+            .logs
+            .messages(&room, None, after, limit)
+            .await?,
     ))
 }

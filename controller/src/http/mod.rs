@@ -317,6 +317,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             classes::get_class => READ_TENANT,
             classes::get_class_attendance => READ_TENANT,
             classes::get_class_attendance_csv => READ_TENANT,
+            classes::list_class_messages => OPERATE_TENANT,
             classes::get_class_retention => READ_TENANT,
             classes::set_class_retention => ADMINISTER_TENANT,
             database::get_database => READ,

@@ -37,7 +37,7 @@ pub async fn add_restream(app: Call, Body(body): Body<RestreamRequest>) -> Reply
     Ok(Json(
         services
             .restreams
-            .add(room, streams, &destination, near, &author)
+            .add(room, streams, &destination, near, body.permanent, &author)
             .await?,
     ))
 }

@@ -23,7 +23,10 @@ use super::{
     rooms::{is_from_app, policy_change, view_room},
 };
 use longspan_core::state::{PolicyRequest, query};
-use longspan_platform::rooms::{CLOSED_FOR, MAX_METADATA, STOPPED_FOR, Settings};
+use longspan_platform::{
+    erasures::Start,
+    rooms::{CLOSED_FOR, MAX_METADATA, STOPPED_FOR, Settings},
+};
 use longspan_room::Request;
 use longspan_store::Author;
 
@@ -49,7 +52,8 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
     let empty = body
         .end_when_empty_s
         .map(|s| seconds("end_when_empty_s", s, SECOND, MAX_EMPTY));
-    let settings = Settings {
+    let mut settings = Settings {
+        inherits: false,
         expected: super::capacity::expected(&app, &body).await?,
         metadata: body.metadata,
         max_participants: limit.transpose()?,
@@ -99,8 +103,10 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
     }
     let services = app.services()?;
     let mut unreached = Vec::new();
-    if services.prepare_class(&room, body.start_empty).await? {
-        unreached = services.clear_log(&room).await?;
+    match services.prepare_class(&room, body.start_empty).await? {
+        Start::Cleared => unreached = services.clear_log(&room).await?,
+        Start::Inherits => settings.inherits = true,
+        Start::Usual => {}
     }
     if let Some(request) = request {
         services.routing.set_policy(request).await?;

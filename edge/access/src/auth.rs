@@ -132,6 +132,15 @@ impl Verb {
     }
 }
 
+/// Which of a room's recordings a user gets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Replays {
+    /// All that have ended, and not only those of the classes that she has attended.
+    pub all: bool,
+    /// The one in progress, because she could watch its class.
+    pub live: bool,
+}
+
 /// A user's identity, and what it may do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access {
@@ -155,6 +164,8 @@ pub struct Access {
     pub role: Option<Role>,
     /// Which messages may be published, if any may.
     pub grants: Grants,
+    /// Which recordings it gets, if it may replay.
+    pub replays: Replays,
     /// Whether presence leaves this user out.
     pub hidden: bool,
     /// When the token expires, in seconds since the Unix epoch; never for the anonymous identity.
@@ -177,6 +188,7 @@ impl Access {
             is_admin: false,
             role: None,
             grants: Grants::Nothing,
+            replays: Replays::default(),
             hidden: false,
             expires,
             signer: None,
@@ -381,7 +393,7 @@ impl Auth {
         if matches!(verb, Verb::Administer | Verb::Present | Verb::Export) && !is_admin {
             return Err(forbidden("it has no grant video.roomAdmin"));
         }
-        if !matches!(verb, Verb::Administer | Verb::Present) && !may_join {
+        if !matches!(verb, Verb::Administer | Verb::Present | Verb::Replay) && !may_join {
             return Err(forbidden("it has no grant video.roomJoin"));
         }
         match &video.room {
@@ -437,6 +449,10 @@ impl Auth {
             is_admin,
             role,
             grants,
+            replays: Replays {
+                all: video.can_replay.unwrap_or(is_admin),
+                live: may_join && video.can_subscribe != Some(false),
+            },
             hidden: claims.video.hidden == Some(true),
             expires: Some(expires),
             signer: Some(signer),
@@ -522,6 +538,10 @@ fn anonymous(room: &Room) -> Access {
     Access {
         can_publish_data: true,
         grants: Grants::All,
+        replays: Replays {
+            all: true,
+            live: true,
+        },
         ..Access::without_grants(room, String::new(), None)
     }
 }

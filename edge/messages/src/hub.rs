@@ -7,9 +7,11 @@ mod state;
 
 use std::{sync::Arc, time::Duration};
 
+use longspan_clock::unix_ms;
 use longspan_proto::{
     ids::RoomName,
     time::Time,
+    version::CURRENT,
     wire::{envelope::Envelope, room::Request},
 };
 use longspan_relay::node::{Handle, RoomView};
@@ -187,6 +189,26 @@ impl Hub {
         }
     }
 
+    /// Has the log begin the next class once the room is open again. Until it has, nobody gets the room's state.
+    pub fn follow_class(&self) {
+        let state = self.room.state().borrow().clone();
+        let control = state.as_ref().and_then(|state| state.control.as_ref());
+        let Some(control) = control.filter(|it| it.closed_until_ms <= unix_ms()) else {
+            return;
+        };
+        let after_ms = if control.keeps_state || control.inherits_ms == control.ended_ms {
+            0
+        } else {
+            control.ended_ms
+        };
+        let mut state = self.lock();
+        if state.class_after_ms != Some(after_ms) && self.node.backbone_version() >= CURRENT {
+            state.class_after_ms = Some(after_ms);
+            state.view.expect_class(after_ms);
+            self.has_requests.notify_one();
+        }
+    }
+
     /// Sends a message to its recipient only. Returns the number of its connections.
     pub fn send_direct(&self, message: Envelope) -> u32 {
         self.lock().send_direct(message)
@@ -224,7 +246,10 @@ impl Hub {
             Request::Publish(message) => message.session,
             Request::QueryHeld { session } | Request::Skip { session, .. } => *session,
             // Sent by the hub itself, never for a member.
-            Request::Roster(_) | Request::Heartbeat { .. } | Request::Events(_) => return Ok(()),
+            Request::Roster(_)
+            | Request::Heartbeat { .. }
+            | Request::Events(_)
+            | Request::BeginClass { .. } => return Ok(()),
         };
         let progress = state.sessions.entry(session).or_insert(SessionProgress {
             member: key,
@@ -241,7 +266,7 @@ impl Hub {
     pub async fn run(&self, context: &Context, remove_if_empty: impl Fn() -> bool) {
         let room = self.room.state();
         tokio::select! {
-            () = self.apply_retention(room.clone()) => {}
+            () = self.follow_settings(room.clone()) => {}
             () = self.follow_log(context, room.clone()) => {}
             () = self.forward_requests(context, room) => {}
             () = self.check_timeouts(context, remove_if_empty) => {}
@@ -250,14 +275,15 @@ impl Hub {
         }
     }
 
-    /// Applies the operators' retention policy to members that resume.
-    async fn apply_retention(&self, mut room: RoomView) {
+    /// Follows the room's ends, and applies the operators' retention policy to members that resume.
+    async fn follow_settings(&self, mut room: RoomView) {
         loop {
             let policy = room.borrow_and_update().as_ref().and_then(|room| room.keep);
             let retention = policy
                 .as_ref()
                 .map_or(Retention::ALL, Retention::from_control);
             self.lock().view.set_retention(retention);
+            self.follow_class();
             if room.changed().await.is_err() {
                 return std::future::pending().await;
             }

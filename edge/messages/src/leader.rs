@@ -246,9 +246,11 @@ async fn read_state(mut call: Call) -> Result<Snapshot, LeaderError> {
             StatePart::Begin { seq, at } => (snapshot.seq, snapshot.at) = (seq, at),
             StatePart::Keys(keys) => snapshot.keys.extend(keys),
             StatePart::History(history) => snapshot.history.extend(history),
+            StatePart::Class(start) => snapshot.class = Some(start),
+            StatePart::Chat(chat) => snapshot.chat.extend(chat),
             StatePart::End => break,
         }
-        let messages = snapshot.keys.len() + snapshot.history.len();
+        let messages = snapshot.keys.len() + snapshot.history.len() + snapshot.chat.len();
         if messages > MAX_STATE {
             return Err(LeaderError::Protocol(format!(
                 "the snapshot has {messages} messages; the limit is {MAX_STATE}"

@@ -272,7 +272,7 @@ impl Messages {
     fn with_hub<T>(self: &Arc<Self>, room: Arc<Room>, enter: impl FnOnce(&Arc<Hub>) -> T) -> T {
         let Context { rooms, limits, .. } = &*self.context;
         let mut hubs = self.hubs.lock();
-        enter(hubs.entry(room.name().clone()).or_insert_with(|| {
+        let hub = hubs.entry(room.name().clone()).or_insert_with(|| {
             let hub = Arc::new(Hub::new(rooms.node.clone(), room, *limits));
             let (messages, running) = (self.clone(), hub.clone());
             rooms.tasks.spawn(async move {
@@ -280,7 +280,9 @@ impl Messages {
                 essential("room hub", running.run(&messages.context, remove_if_empty)).await;
             });
             hub
-        }))
+        });
+        hub.follow_class();
+        enter(hub)
     }
 
     /// Removes a hub unless it is in use; whether it was removed.

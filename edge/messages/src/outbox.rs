@@ -115,8 +115,8 @@ impl Outbox {
             | Request::Skip { session, .. }
             | Request::Roster(Roster { session, .. })
             | Request::Heartbeat { session } => (*session, 0),
-            // They have a call of their own.
-            Request::Events(_) => return Ok(()),
+            // Events have a call of their own, and the hub begins a class itself.
+            Request::Events(_) | Request::BeginClass { .. } => return Ok(()),
         };
         let encoded: Vec<Bytes> = preceding.iter().chain([request]).map(encode).collect();
         let size: usize = encoded.iter().map(Bytes::len).sum();

@@ -15,10 +15,11 @@ use longspan_proto::{
     ids::SessionId,
     wire::{
         envelope::{Class, Envelope},
+        room::ClassStart,
         roster,
     },
 };
-use longspan_roomlog::{Retention, Snapshot, is_placeholder, sheet_of};
+use longspan_roomlog::{Retention, Snapshot, begins_class, is_placeholder, sheet_of};
 
 use self::classroom::Derived;
 pub use self::classroom::Group;
@@ -88,10 +89,16 @@ pub struct View {
     seq: u64,
     /// The `seq` of the newest erasure. A member before it gets a gap, and with it the state.
     erased: u64,
+    /// Where the log's class begins, and the end of the room that it has to follow.
+    class: ClassStart,
+    ended_ms: u64,
     keys: BTreeMap<String, Arc<Event>>,
     /// Contiguous, the last one at `seq`.
     events: VecDeque<Arc<Event>>,
     bytes: usize,
+    /// The `log` messages before those, within the same limits.
+    chat: VecDeque<Arc<Event>>,
+    chat_bytes: usize,
     /// None where a newer message has the same label.
     ephemeral: VecDeque<Option<Arc<Event>>>,
     /// The position of the newest message of each label, counted from the first ephemeral message
@@ -110,6 +117,8 @@ pub struct Cursor {
     ephemeral: u64,
     /// Whether repeated state is left out, see [`Cursor::skipping`].
     skips: bool,
+    /// It gets no gap where a class begins, so that a recorder misses nothing of the earlier one.
+    spans_classes: bool,
 }
 
 impl Cursor {
@@ -166,9 +175,13 @@ impl View {
             epoch: 0,
             seq: 0,
             erased: 0,
+            class: ClassStart::default(),
+            ended_ms: 0,
             keys: BTreeMap::new(),
             events: VecDeque::new(),
             bytes: 0,
+            chat: VecDeque::new(),
+            chat_bytes: 0,
             ephemeral: VecDeque::new(),
             labels: HashMap::new(),
             ephemeral_start: 0,
@@ -176,9 +189,14 @@ impl View {
         }
     }
 
-    /// Whether the room's state is loaded.
+    /// Whether the room's state is loaded, and is not that of a class that has ended.
     pub fn is_loaded(&self) -> bool {
-        self.id.is_some()
+        self.id.is_some() && self.class.after_ms >= self.ended_ms
+    }
+
+    /// From now on, only the class after the room's end at this time counts as loaded.
+    pub fn expect_class(&mut self, ended_ms: u64) {
+        self.ended_ms = ended_ms;
     }
 
     /// Whether the view is of this log.
@@ -244,6 +262,15 @@ impl View {
                 self.push(Arc::new(Event::new(message)));
             }
         }
+        if let Some(class) = snapshot.class {
+            (self.chat, self.chat_bytes) = Default::default();
+            let first = self.events.front().map_or(u64::MAX, |it| it.message().seq);
+            let older = snapshot.chat.into_iter().take_while(|it| it.seq < first);
+            older.for_each(|message| self.keep_chat(Arc::new(Event::new(message))));
+            self.class = class;
+        } else {
+            self.class = ClassStart::default();
+        }
         self.keys = snapshot
             .keys
             .into_iter()
@@ -266,7 +293,7 @@ impl View {
         if message.seq <= self.seq {
             return Applied::Known;
         }
-        if message.seq > self.seq + 1 || is_placeholder(&message) {
+        if message.seq > self.seq + 1 || is_placeholder(&message) || begins_class(&message) {
             return Applied::Gap;
         }
         self.seq = message.seq;
@@ -319,12 +346,24 @@ impl View {
                 break;
             };
             self.bytes -= oldest.cost();
+            if oldest.message().class == Class::Log {
+                self.keep_chat(oldest);
+            }
+        }
+    }
+
+    fn keep_chat(&mut self, event: Arc<Event>) {
+        self.chat_bytes += event.cost();
+        self.chat.push_back(event);
+        while (self.chat.len() > self.limits.messages || self.chat_bytes > self.limits.bytes)
+            && let Some(oldest) = self.chat.pop_front()
+        {
+            self.chat_bytes -= oldest.cost();
         }
     }
 
     fn clear_events(&mut self) {
-        self.events.clear();
-        self.bytes = 0;
+        (self.events, self.bytes, self.chat, self.chat_bytes) = Default::default();
     }
 
     /// The room's member count, if it is too large for names.
@@ -341,6 +380,7 @@ impl View {
             seq: self.seq,
             ephemeral: self.ephemeral_start + self.ephemeral.len() as u64,
             skips: false,
+            spans_classes: false,
         }
     }
 
@@ -348,6 +388,7 @@ impl View {
     pub fn oldest(&self) -> Cursor {
         Cursor {
             seq: self.erased.max(self.first() - 1),
+            spans_classes: true,
             ..self.latest()
         }
     }
@@ -384,7 +425,8 @@ impl View {
 
     /// The next batch at a cursor: at most `messages`, and about `bytes`.
     pub fn next(&self, cursor: &mut Cursor, messages: usize, bytes: usize) -> Next {
-        if cursor.epoch != self.epoch || cursor.seq < self.oldest().seq {
+        let is_earlier = cursor.seq < self.class.cleared_seq && !cursor.spans_classes;
+        if cursor.epoch != self.epoch || cursor.seq < self.oldest().seq || is_earlier {
             let gap = Next::Gap {
                 from: cursor.seq + 1,
                 to: self.seq,
@@ -463,14 +505,17 @@ impl View {
 
     /// The same among the messages that are `wanted`.
     pub fn history_of(&self, bytes: usize, wanted: impl Fn(&Event) -> bool) -> Vec<HistoryEntry> {
-        let newest_first = || self.events.iter().rev();
+        let newest_first = || {
+            let all = self.chat.iter().chain(&self.events).rev();
+            all.take_while(|event| event.message().seq > self.class.earlier_seq)
+                .filter(|event| event.message().class == Class::Log)
+        };
         let messages = newest_first().map(|event| event.message());
         let mut size = 0;
         let mut history: Vec<_> = newest_first()
             .take(self.retention.count_retained(messages))
             .filter(|event| wanted(event))
             .map(|event| event.message())
-            .filter(|message| message.class == Class::Log)
             .take_while(|message| {
                 size += message.body.len() + 128;
                 size <= bytes

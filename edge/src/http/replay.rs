@@ -132,6 +132,8 @@ pub(super) async fn list(
         room: permit.access.room.room.to_string(),
         id: caller.parameter("id").unwrap_or_default().into(),
         avoids_cdn: caller.parameter("cdn").as_deref() == Some("0"),
+        attendee: (!permit.access.replays.all).then(|| permit.access.identity.clone()),
+        only_ended: !permit.access.replays.live,
         ..FindRecordingsRequest::default()
     };
     let found = controller::find_recordings(&streams.node, request).await;

@@ -74,7 +74,7 @@ impl World {
             } else if self.runs(edge) {
                 self.review_user(user);
             }
-            let paused_ms = Some(self.control_time().unix_ms).filter(|_| !self.runs(edge));
+            let paused_ms = (!self.runs(edge)).then(|| self.control_time().unix_ms);
             let last = self.records.users[user].visits.last_mut();
             if let Some(visit) = last.filter(|visit| visit.left_ms.is_none()) {
                 visit.paused_ms = paused_ms.map(|ms| visit.paused_ms.unwrap_or(ms));

@@ -65,6 +65,40 @@ pub enum Request {
     /// Joins, leaves and streams at the edge. Answered by [`Answer::RosterHeld`] with the number of the session's
     /// events that are held, or by [`Answer::Refused`] with that number as n.
     Events(EventReport),
+    /// Begin the class that follows the room's end at this time, unless that or a later one has begun. Not answered.
+    BeginClass {
+        /// Unix ms; 0: the room keeps all that it has.
+        after_ms: u64,
+    },
+}
+
+/// Where the present class begins in a room's log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ClassStart {
+    /// The end of the room that it follows, Unix ms.
+    pub after_ms: u64,
+    /// The messages up to this number belong to earlier classes.
+    pub earlier_seq: u64,
+    /// Their keys were deleted at this number.
+    pub cleared_seq: u64,
+}
+
+impl ClassStart {
+    /// Appends the encoding.
+    pub fn encode(&self, out: &mut BytesMut) {
+        out.varint(self.after_ms);
+        out.varint(self.earlier_seq);
+        out.varint(self.cleared_seq);
+    }
+
+    /// Reads the encoding.
+    pub fn decode(r: &mut Reader) -> Result<ClassStart, Error> {
+        Ok(ClassStart {
+            after_ms: r.varint("end")?,
+            earlier_seq: r.varint("earlier messages")?,
+            cleared_seq: r.varint("cleared keys")?,
+        })
+    }
 }
 
 /// Leader to edge on a `publish` call.
@@ -109,7 +143,7 @@ pub enum Answer {
 }
 
 /// Leader to edge on a `state` call, in this order: one `Begin`, any number of `Keys`, any number
-/// of `History`, one `End`.
+/// of `History`, perhaps one `Class` with any number of `Chat`, one `End`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StatePart {
     /// The sequence number at which the snapshot was taken.
@@ -123,6 +157,10 @@ pub enum StatePart {
     Keys(Vec<Envelope>),
     /// Retained messages with consecutive sequence numbers, the last one at `seq`.
     History(Vec<Envelope>),
+    /// Only after a [`Request::BeginClass`].
+    Class(ClassStart),
+    /// The class's `log` messages from before the history, the oldest first.
+    Chat(Vec<Envelope>),
     /// The state is complete.
     End,
 }
@@ -225,6 +263,10 @@ impl Request {
                 out.put_u8(6);
                 out.prefixed(&report.encode_to_vec());
             }
+            Request::BeginClass { after_ms } => {
+                out.put_u8(7);
+                out.varint(*after_ms);
+            }
         }
     }
 
@@ -246,6 +288,9 @@ impl Request {
                 session: SessionId(r.array("session")?),
             },
             6 => Request::Events(get_report(&mut r)?),
+            7 => Request::BeginClass {
+                after_ms: r.varint("end")?,
+            },
             value => return Err(Error::unknown("request", value)),
         })
     }
@@ -339,6 +384,11 @@ impl StatePart {
             StatePart::Keys(envelopes) => put_envelopes(out, 2, envelopes),
             StatePart::History(envelopes) => put_envelopes(out, 3, envelopes),
             StatePart::End => out.put_u8(4),
+            StatePart::Class(start) => {
+                out.put_u8(5);
+                start.encode(out);
+            }
+            StatePart::Chat(envelopes) => put_envelopes(out, 6, envelopes),
         }
     }
 
@@ -353,6 +403,8 @@ impl StatePart {
             2 => StatePart::Keys(get_envelopes(r)?),
             3 => StatePart::History(get_envelopes(r)?),
             4 => StatePart::End,
+            5 => StatePart::Class(ClassStart::decode(&mut r)?),
+            6 => StatePart::Chat(get_envelopes(r)?),
             value => return Err(Error::unknown("part", value)),
         })
     }

@@ -6,6 +6,8 @@ use longspan_proto::wire::{Error, Reader, Writer, envelope::Envelope, room::MAX_
 use super::{
     Limits, Retention, Room, Rules,
     budget::EXTRA_KEYS,
+    class::RoomClass,
+    history::History,
     presence::{MAX_LISTED, Presence},
     sessions::Sessions,
 };
@@ -20,12 +22,10 @@ impl Room {
         for message in self.keyed_state.iter() {
             put_message(out, message);
         }
-        out.varint(self.history.len() as u64);
-        for message in self.history.iter() {
-            put_message(out, message);
-        }
+        self.history.encode(out);
         self.sessions.encode(out);
         self.presence.encode(out);
+        self.class.iter().for_each(|class| class.encode(out));
         out.extend_from_slice(&self.trailer);
     }
 
@@ -43,14 +43,12 @@ impl Room {
         for _ in 0..r.varint_up_to("keys", max_keys(limits, rules))? {
             room.keyed_state.restore(get_message(&mut r)?);
         }
-        for _ in 0..r.varint_up_to("history", limits.history_messages as u64)? {
-            room.history.restore(get_message(&mut r)?);
-        }
+        room.history = History::decode(limits, &mut r)?;
         room.sessions = Sessions::decode(limits, &mut r)?;
         if r.remaining() > 0 {
             room.presence = Presence::decode(&mut r)?;
         }
-        room.trailer = r.rest();
+        (room.class, room.trailer) = RoomClass::decode(limits, r.rest())?;
         Ok(room)
     }
 }
@@ -62,6 +60,21 @@ fn max_keys(limits: &Limits, rules: Rules) -> u64 {
     };
     // Keys of presence do not count towards the limit.
     limits.keys.saturating_add(extra + MAX_LISTED + 1) as u64
+}
+
+impl History {
+    pub fn encode(&self, out: &mut BytesMut) {
+        out.varint(self.len() as u64);
+        self.iter().for_each(|message| put_message(out, message));
+    }
+
+    pub fn decode(limits: &Limits, r: &mut Reader) -> Result<History, Error> {
+        let mut history = History::default();
+        for _ in 0..r.varint_up_to("history", limits.history_messages as u64)? {
+            history.restore(get_message(r)?);
+        }
+        Ok(history)
+    }
 }
 
 impl Retention {

@@ -3,6 +3,8 @@
 //! Retained messages have consecutive numbers, so an erased one becomes a placeholder. A further placeholder is
 //! published, at which edges read the room again.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use longspan_proto::{
     control::Erasure,
@@ -10,28 +12,38 @@ use longspan_proto::{
     wire::{envelope::Envelope, roster::TOPIC},
 };
 
-use super::{Change, Room, Rules, mentions::Mentions, presence};
+use super::{Change, Room, Rules, begins_class, history::History, mentions::Mentions, presence};
 
 /// A placeholder deletes the presence of the empty name, which no member has. So any reader can apply it.
-const PLACEHOLDER_KEY: &str = "presence/";
+pub(super) const PLACEHOLDER_KEY: &str = "presence/";
 
 /// The classroom's keys `PREFIX/MEMBER` are about that member, whoever wrote them.
 const MEMBER_PREFIXES: [&str; 3] = ["hand", "stage", "vote"];
 
 /// Whether a message stands for an erased one, or announces an erasure.
 pub fn is_placeholder(message: &Envelope) -> bool {
-    is_presence(message) && message.key.as_deref() == Some(PLACEHOLDER_KEY)
+    is_presence(message)
+        && message.key.as_deref() == Some(PLACEHOLDER_KEY)
+        && !begins_class(message)
 }
 
 impl Room {
     /// The number of keys and retained messages that an erasure would erase.
     pub(crate) fn erasable(&self, erasure: &Erasure, rules: Rules) -> usize {
-        let messages = self.erasable_keys().chain(self.history.iter());
-        messages.filter_map(self.eraser(erasure, rules)).count()
+        if erasure.only_messages && self.class.is_some() {
+            return usize::from(!self.has_begun(erasure.before_ms));
+        }
+        let erase = self.eraser(erasure, rules);
+        let erased = self
+            .lists()
+            .flat_map(History::iter)
+            .filter(|it| erase(it).is_some());
+        let keys = self.erasable_keys().filter_map(&erase);
+        BTreeSet::from_iter(erased.map(|message| message.seq)).len() + keys.count()
     }
 
     /// Presence describes who is connected now, so it stays.
-    fn erasable_keys(&self) -> impl Iterator<Item = &Envelope> {
+    pub(super) fn erasable_keys(&self) -> impl Iterator<Item = &Envelope> {
         self.keyed_state.iter().filter(|it| !is_presence(it))
     }
 
@@ -60,6 +72,8 @@ impl Room {
     ) -> Option<Envelope> {
         if self.erasable(erasure, rules) == 0 {
             return None;
+        } else if erasure.only_messages && self.class.is_some() {
+            return self.begin_class(wall, name, erasure.before_ms);
         }
         let erase = self.eraser(erasure, rules);
         let keys = self.erasable_keys();
@@ -89,12 +103,21 @@ impl Room {
                 None => self.history.restore(message.clone()),
             }
         }
+        for chat in (self.class.iter_mut()).flat_map(|it| [&mut it.chat, &mut it.earlier]) {
+            for message in std::mem::take(chat).iter().cloned() {
+                match erase(&message) {
+                    Some(body) if body.is_empty() => {}
+                    Some(body) => chat.restore(Envelope { body, ..message }),
+                    None => chat.restore(message),
+                }
+            }
+        }
         Some(marker)
     }
 }
 
 /// Whether the room itself wrote it.
-fn is_presence(message: &Envelope) -> bool {
+pub(super) fn is_presence(message: &Envelope) -> bool {
     message.topic == TOPIC && message.n == 0
 }
 

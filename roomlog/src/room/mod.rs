@@ -2,6 +2,7 @@
 
 mod body;
 mod budget;
+mod class;
 mod encoding;
 mod erasure;
 mod history;
@@ -19,12 +20,16 @@ use longspan_proto::{
     time::Time,
     wire::{
         envelope::{Class, Envelope, MAX_BODY, MAX_KEY, MAX_MEMBER, MAX_TOPIC},
+        room::ClassStart,
         roster::{self, Roster},
     },
 };
 
-pub use self::{budget::sheet_of, erasure::is_placeholder, retention::Retention};
+pub use self::{
+    budget::sheet_of, class::begins_class, erasure::is_placeholder, retention::Retention,
+};
 use self::{
+    class::RoomClass,
     history::History,
     keyed_state::KeyedState,
     presence::{Change, Presence},
@@ -45,6 +50,7 @@ pub struct Room {
     sessions: Sessions,
     history: History,
     presence: Presence,
+    class: Option<RoomClass>,
     /// What followed its encoding: the journal of an incoming room, until the room is opened.
     trailer: Bytes,
 }
@@ -69,6 +75,10 @@ pub struct Snapshot {
     pub keys: Vec<Envelope>,
     /// The retained messages, with consecutive sequence numbers up to `seq`.
     pub history: Vec<Envelope>,
+    /// Where its class begins, if one was begun.
+    pub class: Option<ClassStart>,
+    /// That class's `log` messages from before the history.
+    pub chat: Vec<Envelope>,
 }
 
 impl Room {
@@ -83,6 +93,7 @@ impl Room {
             sessions: Sessions::default(),
             history: History::default(),
             presence: Presence::default(),
+            class: None,
             trailer: Bytes::new(),
         }
     }
@@ -135,6 +146,8 @@ impl Room {
             if message.class == Class::State {
                 message.revision = self.seq;
                 self.keyed_state.put(message.clone());
+            } else if let Some(class) = &mut self.class {
+                class.chat.push(&self.retention, message.clone());
             }
             self.history.push(&self.retention, message.clone());
         }
@@ -256,7 +269,9 @@ impl Room {
     /// Sets how many messages are retained, up to the limits.
     pub fn set_retention(&mut self, retention: Retention) {
         self.retention = retention.clamp(&self.limits);
-        self.history.trim(&self.retention, self.time);
+        let (retention, time) = (self.retention, self.time);
+        self.lists_mut()
+            .for_each(|list| list.trim(&retention, time));
     }
 
     /// How many messages are retained.
@@ -268,6 +283,9 @@ impl Room {
     pub fn renew_prepared(&mut self, wall: u64) {
         self.time = self.time.max(wall);
         self.history.renew_prepared(self.time);
+        if let Some(class) = &mut self.class {
+            class.chat.renew_prepared(self.time);
+        }
     }
 
     /// The newest message of each key after this one, ordered by key.
@@ -278,16 +296,16 @@ impl Room {
 
     /// The memory that the retained messages take, in bytes.
     pub fn history_bytes(&self) -> usize {
-        self.history.bytes()
+        self.lists().map(History::bytes).sum()
     }
 
     /// Removes the older half of the retained messages, by bytes.
     pub fn halve_history(&mut self) {
-        let half = Retention {
-            bytes: self.history.bytes() / 2,
-            ..self.retention
-        };
-        self.history.trim(&half, self.time);
+        let (retention, time) = (self.retention, self.time);
+        for list in self.lists_mut() {
+            let bytes = list.bytes() / 2;
+            list.trim(&Retention { bytes, ..retention }, time);
+        }
     }
 
     /// The messages after `seq`, for a reader that has all messages up to it. `None` if some of them are no longer
@@ -314,7 +332,7 @@ impl Room {
     /// The memory that the room takes, in bytes. An estimate that is the same at every member.
     pub fn cost(&self) -> usize {
         self.keyed_state.bytes()
-            + self.history.bytes()
+            + self.history_bytes()
             + self.sessions.cost()
             + self.presence.cost()
     }
@@ -326,6 +344,8 @@ impl Room {
             at: self.time,
             keys: self.keyed_state.iter().cloned().collect(),
             history: self.history.iter().cloned().collect(),
+            class: self.class.as_ref().map(|class| class.start),
+            chat: self.older_chat().cloned().collect(),
         }
     }
 }

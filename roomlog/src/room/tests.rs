@@ -57,6 +57,71 @@ fn publish(room: &mut Room, message: Envelope) -> String {
     }
 }
 
+fn bodies<'a>(messages: impl IntoIterator<Item = &'a Envelope>) -> String {
+    let bodies = messages
+        .into_iter()
+        .map(|it| String::from_utf8_lossy(&it.body));
+    Vec::from_iter(bodies.filter(|body| !body.is_empty())).join(" ")
+}
+
+/// Its first class has ended at 10 s, which the log has learned during the second.
+fn room_with_two_classes() -> Room {
+    let (mut room, name) = (room(Limits::default()), log(1, 1, "").room);
+    assert_eq!(room.begin_class(0, &name, 0), None);
+    for (at_ms, message) in [
+        (9_000, log(1, 1, "anna")),
+        (9_000, put(2, "mark", None, "31")),
+        (10_100, log(1, 3, "bye")),
+        (60_000, log(2, 1, "ben")),
+        (60_000, put(4, "page", None, "2")),
+    ] {
+        room.publish(Time::ZERO, at_ms, message, Rules::Basic)
+            .unwrap();
+    }
+    assert!(begins_class(
+        &room.begin_class(70_000, &name, 10_000).unwrap()
+    ));
+    room
+}
+
+#[test]
+fn a_class_has_nothing_of_the_one_that_has_ended_except_for_the_api() {
+    let (mut room, name) = (room_with_two_classes(), log(1, 1, "").room);
+    assert_eq!(room.begin_class(80_000, &name, 9_000), None);
+    assert_eq!(bodies(&room.snapshot().keys), "2");
+    assert_eq!(bodies(room.retained()), "ben 2");
+    assert_eq!(bodies(room.all_chat()), "anna bye ben");
+}
+
+#[test]
+fn strokes_push_no_chat_out_and_an_erasure_still_finds_it() {
+    let (mut room, name) = (room_with_two_classes(), log(1, 1, "").room);
+    for n in 5..2_000 {
+        publish(&mut room, put(n, "stroke", None, "x"));
+    }
+    assert_eq!(bodies(&room.snapshot().chat), "ben");
+    assert_eq!(bodies(room.all_chat()), "anna bye ben");
+    for (identity, left) in [("m2", "anna bye"), ("m1", "")] {
+        let erasure = longspan_proto::control::Erasure {
+            identity: identity.into(),
+            before_ms: u64::MAX,
+            ..Default::default()
+        };
+        room.erase(90_000, &name, &erasure, Rules::Classroom)
+            .unwrap();
+        assert_eq!(bodies(room.all_chat()), left);
+        assert_eq!(room.erasable(&erasure, Rules::Classroom), 0);
+    }
+}
+
+#[test]
+fn a_stored_room_with_classes_is_read() {
+    let stored = Bytes::from_static(include_bytes!("fixture-classes.bin"));
+    let room = Room::decode(&Limits::default(), Rules::Classroom, stored).unwrap();
+    assert_eq!(room.snapshot(), room_with_two_classes().snapshot());
+    assert_eq!(bodies(room.all_chat()), "anna bye ben");
+}
+
 #[test]
 fn numbers_are_accepted_once_and_in_order() {
     let mut room = room(Limits::default());

@@ -75,6 +75,13 @@ pub enum Command {
         /// It counts as used until this time of the log (ms). 0 releases it, and creates no room.
         until: u64,
     },
+    /// Begin the class that follows the room's end, and create the room if it does not exist.
+    BeginClass {
+        /// The room.
+        room: RoomName,
+        /// The time of that end, Unix ms.
+        after_ms: u64,
+    },
     /// Replace an edge's list of its members in the room.
     SetRoster {
         /// The room.
@@ -232,6 +239,11 @@ impl Entry {
                 put_room(&mut out, room);
                 out.varint(*until);
             }
+            Command::BeginClass { room, after_ms } => {
+                out.put_u8(19);
+                put_room(&mut out, room);
+                out.varint(*after_ms);
+            }
             Command::SetRoster { room, roster } => {
                 out.put_u8(6);
                 put_room(&mut out, room);
@@ -360,6 +372,10 @@ impl Entry {
             17 => Command::Hold {
                 room: get_room(&mut r)?,
                 until: r.varint("until")?,
+            },
+            19 => Command::BeginClass {
+                room: get_room(&mut r)?,
+                after_ms: r.varint("end")?,
             },
             16 => {
                 let erasure = Erasure::decode(&r.bytes("erasure", MAX_ERASURE)?[..]);

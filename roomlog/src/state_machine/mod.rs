@@ -216,6 +216,11 @@ impl StateMachine {
                 let refusal = self.hold(&room, until).err();
                 applied.answer = refusal.map(|refusal| refusal.answer(SessionId([0; 16]), 0));
             }
+            Command::BeginClass { room, after_ms } => {
+                let begin = |of: &mut Room, _, at| of.begin_class(at, &room, after_ms);
+                let marker = self.change(&room, 0, begin).ok().flatten();
+                applied.published.extend(marker);
+            }
             Command::SetRoster { room, roster } => {
                 let (session, version) = (roster.session, roster.version);
                 applied.answer = Some(match self.set_roster(&room, roster) {

@@ -526,6 +526,10 @@ enum Op {
         id: u8,
         version: u64,
     },
+    BeginClass {
+        id: u8,
+        age: u64,
+    },
     CountMembers {
         id: u8,
     },
@@ -544,6 +548,7 @@ fn op() -> impl Strategy<Value = Op> {
             .prop_map(|(id, version, first, len)| Op::SetRoster { id, version, first, len }),
         1 => (0u8..6, 1u64..5).prop_map(|(id, version)| Op::ExpireRoster { id, version }),
         1 => (0u8..6).prop_map(|id| Op::CountMembers { id }),
+        1 => (0u8..6, 0u64..9_000).prop_map(|(id, age)| Op::BeginClass { id, age }),
     ]
 }
 
@@ -604,6 +609,10 @@ fn entries(ops: &[Op]) -> Vec<Entry> {
                     version,
                 },
                 Op::CountMembers { id } => Command::CountMembers { room: room(id % 2) },
+                Op::BeginClass { id, age } => Command::BeginClass {
+                    room: room(id % 2),
+                    after_ms: at - age,
+                },
                 Op::RemoveIdle { id, age } => Command::RemoveIdle {
                     room: room(id % 2),
                     unused_since: at - age,

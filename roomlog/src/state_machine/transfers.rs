@@ -522,6 +522,7 @@ impl Command {
             | Command::SetRetention { room, .. }
             | Command::RemoveIdle { room, .. }
             | Command::Hold { room, .. }
+            | Command::BeginClass { room, .. }
             | Command::SetRoster { room, .. }
             | Command::ExpireRoster { room, .. }
             | Command::Journal { room, .. }

@@ -529,6 +529,8 @@ async fn read_state(call: &mut Call) -> Option<Snapshot> {
             StatePart::Begin { seq, at } => (state.seq, state.at) = (seq, at),
             StatePart::Keys(keys) => state.keys.extend(keys),
             StatePart::History(history) => state.history.extend(history),
+            StatePart::Class(start) => state.class = Some(start),
+            StatePart::Chat(chat) => state.chat.extend(chat),
             StatePart::End => return Some(state),
         }
     }

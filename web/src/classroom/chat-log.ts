@@ -17,27 +17,18 @@ export class ChatLog {
   /** This member's messages that the room has not returned yet. They stay at the end. */
   readonly unsent = new Map<HTMLElement, string>();
   private lines: { message: HistoryEntry; item: HTMLElement }[] = [];
-  private storageKey: string | null = null;
 
   constructor(readonly list: HTMLElement, private readonly lesson: Pick<LessonContext, "group" | "nameOf" | "names" | "announce">) {
     list.addEventListener("scroll", () => { this.isFollowing = list.scrollHeight - list.scrollTop - list.clientHeight < 40; });
-    addEventListener("pagehide", () => this.store());
-    // A phone may discard a hidden page without any further event.
-    document.addEventListener("visibilitychange", () => this.store());
     new ResizeObserver(() => this.follow()).observe(list);
   }
 
-  /** Empties the list. With a key, it starts with what this tab showed under that key before a reload. */
-  open(storageKey: string | null): void {
-    this.store();
+  clear(): void {
     this.lines = [];
     this.unsent.clear();
     this.list.replaceChildren();
-    this.storageKey = storageKey;
     this.unread = 0;
     this.isFollowing = true;
-    // Where storage is forbidden, reading it is an error.
-    try { if (storageKey) this.restore(JSON.parse(sessionStorage.getItem(storageKey) ?? "[]")); } catch { /* the room's history only */ }
   }
 
   /** Adds earlier messages, except those that are shown already. */
@@ -120,10 +111,6 @@ export class ChatLog {
   private keep(): void {
     while (this.list.childElementCount > MAX_LINES) this.list.firstElementChild?.remove();
     this.lines = this.lines.filter(({ item }) => item.isConnected);
-  }
-
-  private store(): void {
-    try { if (this.storageKey) sessionStorage.setItem(this.storageKey, JSON.stringify(this.lines.map(({ message }) => message))); } catch { /* forbidden or full */ }
   }
 
   private follow(): void { if (this.isFollowing) this.list.scrollTop = this.list.scrollHeight; }

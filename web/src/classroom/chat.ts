@@ -37,9 +37,6 @@ export class Chat {
 
   get isTyping(): boolean { return document.activeElement === this.text && this.text.value !== ""; }
 
-  /** Shows a room's chat. The room retains a limited number of messages, so the tab keeps its own copy. */
-  open(room: string): void { this.live.open(`longspan-chat ${location.pathname} ${room}`); }
-
   restore(history: readonly HistoryEntry[]): void {
     const { room } = this.lesson;
     this.live.restore(history.slice(-FIRST_LINES));

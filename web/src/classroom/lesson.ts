@@ -166,7 +166,7 @@ export class Lesson implements LessonContext {
     this.writer = new Writer(client, live, (key) => this.keyChanged(key));
     this.moderation.admin = userToken && isRoomAdmin(userToken) ? new RoomAdmin({ urls: edges, room, token: userToken }) : null;
     before?.close();
-    this.chat.open(room);
+    this.chat.live.clear();
     this.update();
   }
 
@@ -174,7 +174,7 @@ export class Lesson implements LessonContext {
   showReplay(replay: Replay | null): void {
     this.replay = replay;
     this.recorded.load(replay?.state ?? new Map());
-    this.chat.recorded.open(null);
+    this.chat.recorded.clear();
     this.board.reset();
     this.captions.reset();
     if (!replay) this.poll.receive();

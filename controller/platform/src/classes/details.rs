@@ -5,7 +5,7 @@ use longspan_clock::unix_ms;
 use longspan_proto::ids::Tenant;
 use longspan_store::archive::Query;
 
-use super::{absence, class::Visitor};
+use super::{absence, attended, class::Visitor};
 use crate::{Error, Services};
 
 impl Services {
@@ -24,18 +24,46 @@ impl Services {
             ..Query::of(None, Some(&class.name()))
         };
         let end = class.end.clone().unwrap_or_default();
+        let mut recordings = (self.recordings.list(during, None, RECORDINGS).await?).recordings;
+        let time = class.began_ms()..class.end.as_ref().map_or(u64::MAX, |end| end.at_ms);
+        // That of the next class may begin just before its end.
+        recordings.retain(|it| {
+            let own = it.started_ms..it.ended_ms.unwrap_or(u64::MAX);
+            own.is_empty() || attended::is_of(&own, &time)
+        });
         Ok(api::ClassDetails {
             class: class.view(&self.classes.retention().await?),
-            recordings: self
-                .recordings
-                .list(during, None, RECORDINGS)
-                .await?
-                .recordings,
+            recordings,
             missing_attendance: absence::view(&end.unreported),
             missing_usage: absence::view(&end.unmeasured),
             usage: end.usage,
             nodes: end.nodes.into_iter().collect(),
         })
+    }
+
+    /// One page of the `log` messages of a class, while its room's log has them.
+    pub async fn class_messages(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+        after: u64,
+        limit: usize,
+    ) -> Result<api::RoomMessages, Error> {
+        /// A room's log outlasts its last use by this time, in ms.
+        const KEPT_MS: u64 = 3_600_000;
+        let class = self.classes.find(id, tenant).await?;
+        let ended_ms = class.end.as_ref().map_or(u64::MAX, |end| end.at_ms);
+        let time = Some((class.began_ms(), ended_ms));
+        let page = self
+            .logs
+            .messages(&class.name(), time, after, limit)
+            .await?;
+        if after == 0 && page.messages.is_empty() && unix_ms().saturating_sub(ended_ms) > KEPT_MS {
+            return Err(Error::Refused(format!(
+                "class {id} ended more than an hour ago, and its room has none of its messages"
+            )));
+        }
+        Ok(page)
     }
 
     /// Everybody's time in a class of this tenant, or of any.

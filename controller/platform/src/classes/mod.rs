@@ -1,10 +1,11 @@
 //! Classes: each use of a room, with its attendance and usage. They are [history](longspan_store::archive).
 //!
 //! * `class`: what is stored; [`register`]: adds up attendance.
-//! * `collect`: makes classes of the journals' events; `details`: answers requests.
+//! * `collect`: makes classes of the journals' events; `details`: answers requests; `attended`: who was in which.
 //! * `settle`: waits for the nodes that have served a class; `absence`: which are missing; `usage`: adds their traffic.
 
 mod absence;
+pub(crate) mod attended;
 pub mod class;
 mod collect;
 mod details;

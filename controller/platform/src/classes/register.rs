@@ -204,6 +204,11 @@ impl Register {
             }
     }
 
+    /// Whether an identity has joined it.
+    pub fn has(&self, identity: &str) -> bool {
+        self.visitors.contains_key(identity)
+    }
+
     /// The edges in its events.
     pub fn edges(&self) -> Vec<String> {
         self.edges.keys().cloned().collect()

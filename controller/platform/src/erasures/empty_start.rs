@@ -11,30 +11,39 @@ use longspan_proto::{
 use super::resource::label;
 use crate::{Error, Services};
 
+/// What a room that is created does with its messages and state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// It loses those from before its last end.
+    Usual,
+    /// It keeps all, whatever its tenant's setting becomes.
+    Inherits,
+    /// It has to be [cleared](Services::clear_log) of all.
+    Cleared,
+}
+
 impl Services {
-    /// To be called before a room is created. `start_empty`: none for the tenant's setting. Returns whether the room's
-    /// log has to be [cleared](Self::clear_log).
+    /// To be called before a room is created. `start_empty`: none for the tenant's setting.
     pub async fn prepare_class(
         &self,
         room: &RoomName,
         start_empty: Option<bool>,
-    ) -> Result<bool, Error> {
+    ) -> Result<Start, Error> {
         let name = room.clone();
         let group = (self.cx.backbone).inspect(move |state| query::group_of_room(state, &name));
         let group = group.await?;
         self.check_room_is_erased(room, group).await?;
-        let start_empty = match (start_empty, self.tenants.get(&room.tenant).await) {
-            (Some(requested), _) => requested,
-            (None, Err(Error::NotFound(_))) => false,
-            (None, tenant) => tenant?.start_empty,
-        };
+        let start_empty = start_empty.or(self.tenants.start_empty(&room.tenant).await?);
         let control = self.rooms.control(room).await?;
-        // A log expires when its room loses its group.
-        if !start_empty || group.is_none() || control.is_some_and(|control| control.is_created()) {
-            return Ok(false);
-        }
-        self.rooms.check_limit(room)?;
-        Ok(true)
+        Ok(match start_empty {
+            Some(false) => Start::Inherits,
+            // A log expires when its room loses its group.
+            Some(true) if group.is_some() && !control.is_some_and(|it| it.is_created()) => {
+                self.rooms.check_limit(room)?;
+                Start::Cleared
+            }
+            _ => Start::Usual,
+        })
     }
 
     /// Other groups do not serve the room, so they delay nothing.

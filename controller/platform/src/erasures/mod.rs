@@ -24,7 +24,7 @@ use longspan_proto::{
 use longspan_store::{Collection, Transaction};
 use longspan_telemetry::Row;
 
-pub use self::resource::Scope;
+pub use self::{empty_start::Start, resource::Scope};
 use self::{
     resource::{Erasure, PENDING},
     tombstone::{Hasher, Tombstone},

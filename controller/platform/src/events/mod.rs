@@ -16,7 +16,8 @@ use longspan_clock::unix_ms;
 use longspan_core::state::{key::GroupId, prepared::Prepared, query};
 use longspan_proto::{
     control::{
-        self, Attendee, GroupQuery, GroupReply, JournalPage, answer::Reply, group_query::Request,
+        self, Attendee, GroupQuery, GroupReply, HistoryPage, JournalPage, answer::Reply,
+        group_query::Request,
     },
     ids::RoomName,
 };
@@ -109,10 +110,19 @@ impl RoomLogs {
     ) -> Result<GroupReply, Error> {
         let unavailable = |why: &str| Error::Unavailable(format!("placement group {group}: {why}"));
         let _permit = QUERIES.acquire().await;
-        let leader = self
-            .backbone
-            .inspect(move |state| Some(query::group_leader(state, group)?.0.clone()));
-        let leader = leader
+        let writes = match &request {
+            Request::Publish(_) | Request::HoldUntilMs(1..) => Some(true),
+            Request::State(_) | Request::History(HistoryPage { to_ms: 0, .. }) => Some(false),
+            _ => None,
+        };
+        let name = room.cloned().zip(writes);
+        let known = self.backbone.inspect(move |state| {
+            let after_ms = name.map_or(0, |(room, writes)| {
+                query::class_after_ms(state, &room, writes)
+            });
+            Some((query::group_leader(state, group)?.0.clone(), after_ms))
+        });
+        let (leader, class_after_ms) = known
             .await?
             .ok_or_else(|| unavailable("it has no leader"))?;
         let query = control::query::Request::Group(GroupQuery {
@@ -120,6 +130,7 @@ impl RoomLogs {
             tenant: room.map(|it| it.tenant.to_string()).unwrap_or_default(),
             room: room.map(|it| it.room.to_string()).unwrap_or_default(),
             request: Some(request),
+            class_after_ms,
         });
         match self.backbone.query(&leader, query, GROUP_TIMEOUT).await {
             Ok(Reply::Group(reply)) => Ok(reply),

@@ -101,13 +101,12 @@ impl Recording {
             })
     }
 
-    /// The edges whose part a finished recording may lack.
-    pub(super) fn missing(&self) -> Vec<MissingRecords> {
-        let all = self
-            .progress
-            .confirmations
-            .iter()
-            .filter(|_| self.progress.finished > 0);
+    /// The edges whose part a finished recording may lack. Before its first finish, those that are out of contact.
+    pub(super) fn missing(&self, edges: &Edges) -> Vec<MissingRecords> {
+        let it = &self.progress;
+        let is_away = |id: &NodeId| !edges.get(id).is_some_and(|edge| edge.is_present());
+        let all = it.confirmations.iter();
+        let all = all.filter(|(id, _)| it.finished > 0 || (it.ended_ms > 0 && is_away(id)));
         let missing = all.map(|(id, state)| MissingRecords {
             node: id.to_string(),
             reason: match state {

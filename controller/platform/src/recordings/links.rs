@@ -1,5 +1,7 @@
 //! Signed links to recordings. Edges have no key: they ask the leader what a link is for.
 
+use std::ops::Range;
+
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use longspan_api::{RecordingLink, RecordingState};
 use longspan_clock::unix_ms;
@@ -14,6 +16,7 @@ use longspan_store::{Author, Resource, archive::Query};
 use super::{Recordings, recording::Recording};
 use crate::{
     Error,
+    classes::attended,
     jobs::placement::{Edge, Edges, Need, choose, explain},
     stores,
     vault::Cipher,
@@ -40,6 +43,26 @@ pub enum LinkError {
 impl From<Error> for LinkError {
     fn from(error: Error) -> LinkError {
         LinkError::Other(error)
+    }
+}
+
+/// Which of a room's recordings a user gets.
+#[derive(Debug)]
+pub struct ReplayRights {
+    /// The one in progress.
+    pub live: bool,
+    /// Of the others, those of the classes at these times; none: all.
+    pub classes: Option<Vec<Range<u64>>>,
+}
+
+impl ReplayRights {
+    fn allow(&self, recording: &Recording) -> bool {
+        let time = recording.started_ms..recording.progress.ended_ms;
+        match &self.classes {
+            _ if time.end == 0 => self.live,
+            Some(classes) => classes.iter().any(|class| attended::is_of(&time, class)),
+            None => true,
+        }
     }
 }
 
@@ -197,7 +220,9 @@ impl Recordings {
         room: &RoomName,
         id: &str,
         avoids_cdn: bool,
+        rights: &ReplayRights,
     ) -> Result<Vec<FoundRecording>, Error> {
+        let is_playable = |recording: &Recording| is_playable(recording) && rights.allow(recording);
         let mut recordings = match id {
             "" => {
                 let listed = self

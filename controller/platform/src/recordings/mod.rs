@@ -55,7 +55,10 @@ use self::{
     adoption::Receipt,
     recording::{Egress, Facts, Progress, Recording},
 };
-pub use self::{links::LinkError, policies::Policy};
+pub use self::{
+    links::{LinkError, ReplayRights},
+    policies::Policy,
+};
 use crate::{
     Error,
     classes::Classes,

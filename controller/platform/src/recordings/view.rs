@@ -80,7 +80,7 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
             "it may be incomplete: only its first {MAX_PUBLICATIONS} publications were checked"
         ));
     }
-    for edge in recording.missing() {
+    for edge in recording.missing(edges) {
         problems.push(format!(
             "it may be incomplete: {} served its class; {}",
             edge.node, edge.reason
@@ -185,7 +185,7 @@ pub fn view(
                     .is_some_and(|worker| !worker.has_published)),
         recorders: recorders.collect(),
         problems,
-        missing: recording.missing(),
+        missing: recording.missing(edges),
         export: recording.export_view(room, edges),
     }
 }

@@ -37,7 +37,11 @@ impl Work for Restream {
     }
 
     fn is_due(&self, state: &State) -> bool {
-        self.is_running() || query::is_published(state, &self.name(), &self.stream)
+        let name = &self.name();
+        self.is_running()
+            || self.progress.class.is_some()
+            || query::is_published(state, name, &self.stream)
+            || (self.ends_with_class && query::ended_ms(state, name) > self.created_ms)
     }
 
     fn events(&self) -> Vec<(RoomEvent, &[String])> {
@@ -125,6 +129,11 @@ impl Feature for Restreams {
                 audio: restream.audio.as_deref().unwrap_or_default().into(),
                 url,
                 key,
+                class_ms: if restream.ends_with_class {
+                    restream.created_ms
+                } else {
+                    0
+                },
                 allow: self.cx.settings.outbound.allowed().entries(),
             }));
             let id = restream.job_id();

@@ -73,6 +73,7 @@ impl Restreams {
         (stream, audio): (Stream, Option<Stream>),
         destination: &Destination,
         near: Near,
+        is_permanent: bool,
         author: &Author,
     ) -> Result<api::Restream, Error> {
         self.cx
@@ -99,6 +100,7 @@ impl Restreams {
             near,
             created_ms: now_ms,
             created_by: author.owner.clone(),
+            ends_with_class: !is_permanent,
             progress: Progress::default(),
         };
         let secrets = Some((destination.url(), destination.key.clone()));

@@ -5,6 +5,7 @@ use longspan_proto::{
     control::JobStatus,
     ids::{NodeId, Region, Room, RoomName, Stream, Tenant},
 };
+use longspan_room::recording::Class;
 use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +40,9 @@ pub struct Restream {
     pub near: Near,
     pub created_ms: u64,
     pub created_by: String,
+    /// It is removed when its class is over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_with_class: bool,
     #[serde(default)]
     pub progress: Progress,
 }
@@ -100,6 +104,9 @@ pub struct Progress {
     pub events: Vec<Event>,
     /// The number of the last event.
     pub last_event: u64,
+    /// What has been seen of its class since its stream was first published.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class: Option<Class>,
 }
 
 /// An event for webhooks.
@@ -179,6 +186,10 @@ impl Restream {
     pub fn advance(&mut self, facts: &Facts, edges: &mut Edges) {
         let edge = self.progress.edge.as_ref().and_then(|it| edges.get(it));
         let is_unheard = self.progress.edge.is_some() && edge.is_none_or(|it| it.report.is_none());
+        if self.secrets.is_some() && self.ends_with_class && self.is_class_over(facts) {
+            self.end(facts.now_ms, facts.webhooks, "class_ended");
+            self.secrets = None;
+        }
         if self.secrets.is_none() || facts.room.is_uncertain || (facts.is_new_leader && is_unheard)
         {
             return;
@@ -222,6 +233,28 @@ impl Restream {
         }
     }
 
+    /// By the rules of a recording. A class behind a closed border may still be running.
+    fn is_class_over(
+        &mut self,
+        &Facts {
+            now_ms,
+            room,
+            is_published,
+            ..
+        }: &Facts,
+    ) -> bool {
+        if is_published {
+            self.progress.class.get_or_insert_default().has_begun = true;
+        }
+        let is_unknown = room.is_uncertain || room.is_unheard;
+        let class = self.progress.class.as_mut().filter(|_| !is_unknown);
+        let is_over = class.is_some_and(|class| {
+            class.observe(now_ms, room.published_ms.is_some(), room.has_sessions);
+            class.end(now_ms, None).is_some()
+        });
+        is_over || room.ended_ms > self.created_ms
+    }
+
     /// Deletes the secrets, and with them the job.
     pub fn remove(&mut self, now_ms: u64, webhooks: &[String]) {
         self.end(now_ms, webhooks, "removed");
@@ -253,6 +286,7 @@ impl Restream {
             country: self.near.country.clone(),
             created_ms: self.created_ms,
             created_by: self.created_by.clone(),
+            permanent: !self.ends_with_class,
             state: self.state(),
             error: self.progress.error.clone(),
             edge: self.progress.edge.clone().map(Into::into),

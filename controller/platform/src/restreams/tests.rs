@@ -196,3 +196,26 @@ fn events_of_a_flapping_destination_are_bounded() {
     }
     assert_eq!(world.events().len(), 16);
 }
+
+#[test]
+fn only_a_permanent_one_outlasts_its_class() {
+    for (ends_with_class, is_ended) in [(true, true), (true, false), (false, true)] {
+        let mut world = World::new();
+        (world.restream.ends_with_class, world.restream.created_ms) = (ends_with_class, 1);
+        world.room.published_ms = Some(1);
+        world.step();
+        (world.is_published, world.room.published_ms) = (false, None);
+        // Its class may be running behind a closed border.
+        world.room.is_unheard = true;
+        (0..100).for_each(|_| _ = world.step());
+        world.room.is_unheard = false;
+        (0..50).for_each(|_| _ = world.step());
+        assert_eq!(world.restream.state(), RestreamState::Waiting);
+        match is_ended {
+            true => world.room.ended_ms = world.now_ms,
+            false => world.now_ms += 10_000,
+        }
+        world.step();
+        assert_eq!(world.restream.secrets.is_none(), ends_with_class);
+    }
+}

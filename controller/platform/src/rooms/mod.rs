@@ -44,6 +44,8 @@ pub struct Settings {
     pub starts_ms: Option<u64>,
     /// Its expected size.
     pub expected: longspan_api::Expected,
+    /// Its class inherits the messages and state of the one that has ended.
+    pub inherits: bool,
     /// It opts in to P2P delivery.
     pub p2p: bool,
     /// Its home region; none: its tenant's.
@@ -103,6 +105,9 @@ impl Rooms {
                 control.end_unjoined_ms = None;
                 control.metadata.clone_from(&settings.metadata);
                 control.p2p = settings.p2p;
+                if settings.inherits && control.ended_ms > 0 {
+                    control.inherits_ms = Some(control.ended_ms);
+                }
                 control.home.clone_from(&settings.home);
                 control.transcoding.clone_from(&settings.transcoding);
                 control.starts_ms = settings.starts_ms;

@@ -98,6 +98,7 @@ impl Hub {
             let mut state = self.lock();
             state.outbox.connected(context.clock.now());
             state.presence.connected();
+            state.class_sent = None;
         }
         let ended = tokio::select! {
             ended = self.send(context, &mut sender) => ended,

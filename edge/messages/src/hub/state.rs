@@ -42,6 +42,9 @@ pub(super) struct State {
     /// a fifteenth of the time of an edge with 500 members.
     writers: Option<Arc<[Arc<MemberWriter>]>>,
     pub sessions: HashMap<SessionId, SessionProgress>,
+    /// The end of the room that the log's class has to follow, and the last one that this call has told the leader.
+    pub class_after_ms: Option<u64>,
+    pub class_sent: Option<u64>,
     /// Why relays of the room's group said that they cannot lead it, since the last leader.
     pub not_leading: BTreeMap<NodeId, String>,
 }
@@ -87,6 +90,8 @@ impl State {
             members: BTreeMap::new(),
             writers: None,
             sessions: HashMap::new(),
+            class_after_ms: None,
+            class_sent: None,
             not_leading: BTreeMap::new(),
         }
     }
@@ -194,7 +199,11 @@ impl State {
 
     /// Encoded requests to send to the leader now; if there are none, when to call this again.
     pub fn poll_send(&mut self, now: Time, room: &Room) -> (Vec<Bytes>, Option<Time>) {
-        let mut requests = self.outbox.poll_send().unwrap_or_default();
+        let sent = std::mem::replace(&mut self.class_sent, self.class_after_ms);
+        let class = self.class_after_ms.filter(|ms| sent != Some(*ms));
+        let class = class.map(|after_ms| outbox::encode(&Request::BeginClass { after_ms }));
+        let mut requests = Vec::from_iter(class);
+        requests.extend(self.outbox.poll_send().unwrap_or_default());
         let presence = room.with_roster(|roster| self.presence.poll(now, roster));
         requests.extend(presence.as_ref().map(outbox::encode));
         (requests, self.presence.poll_timeout())

@@ -11,9 +11,8 @@ fn message(seq: u64, key: Option<&str>, body: &str) -> Envelope {
 fn snapshot(seq: u64, history: std::ops::Range<u64>) -> Snapshot {
     Snapshot {
         seq,
-        at: 0,
-        keys: vec![],
         history: history.map(|seq| message(seq, None, "x")).collect(),
+        ..Snapshot::default()
     }
 }
 
@@ -35,6 +34,55 @@ fn apply(view: &mut View, seqs: std::ops::RangeInclusive<u64>) {
     for seq in seqs {
         assert_eq!(view.apply(message(seq, None, "x")), Applied::Appended);
     }
+}
+
+#[test]
+fn members_get_nothing_of_a_class_that_has_ended_and_a_recorder_misses_nothing() {
+    let mut view = view();
+    let (mut member, mut recorder) = (view.latest(), view.oldest());
+    apply(&mut view, 1..=2);
+    view.expect_class(5_000);
+    assert!(!view.is_loaded());
+    let class = Some(ClassStart {
+        after_ms: 5_000,
+        earlier_seq: 2,
+        cleared_seq: 3,
+    });
+    view.load(
+        log(1),
+        Snapshot {
+            class,
+            ..snapshot(4, 1..5)
+        },
+    );
+    assert!(view.is_loaded());
+    assert_eq!(
+        Vec::from_iter(view.history(1 << 20).iter().map(|it| it.seq)),
+        [3, 4]
+    );
+    assert_eq!(next(&view, &mut member), "gap 1-4");
+    assert_eq!(next(&view, &mut view.resume(1)), "gap 2-4");
+    assert_eq!(next(&view, &mut recorder), "1 2 3 4");
+}
+
+#[test]
+fn strokes_push_no_chat_out_of_the_history() {
+    let mut view = view();
+    apply(&mut view, 1..=1);
+    for seq in 2..20 {
+        view.apply(message(seq, Some("stroke"), "x"));
+    }
+    assert_eq!(view.history(1 << 20).len(), 1);
+    let (class, chat) = (Some(ClassStart::default()), vec![message(1, None, "x")]);
+    view.load(
+        log(2),
+        Snapshot {
+            class,
+            chat,
+            ..snapshot(20, 20..21)
+        },
+    );
+    assert_eq!(view.history(1 << 20).len(), 2);
 }
 
 /// The next batch as text: `3 4`, `gap 1-5` or `-`.
@@ -135,7 +183,7 @@ fn the_history_has_the_newest_log_messages_within_the_retention() {
         messages: 2,
         ..Retention::ALL
     });
-    assert_eq!(seqs(&view, 1 << 20), [4]);
+    assert_eq!(seqs(&view, 1 << 20), [2, 4]);
 }
 
 #[test]

@@ -245,6 +245,11 @@ impl Follower<'_> {
         if rule.auto != Some(true) || self.stopped(room.name(), state).await?.is_some() {
             return Ok(());
         }
+        // Its class may have ended meanwhile.
+        let ended_ms = |state: &RoomState| state.control.as_ref().map(|it| it.ended_ms);
+        if room.state().borrow().as_deref().and_then(ended_ms) != ended_ms(state) {
+            return Ok(());
+        }
         let due_ms = due_ms(streams[0].claimed_ms, rule.auto_ms);
         if let Err(why) = recorder.begin(room, "", due_ms).await {
             tracing::warn!(room = %room.name(), %why, "cannot record a room");

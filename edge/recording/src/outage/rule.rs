@@ -1,12 +1,12 @@
 //! The rule by which a room is recorded. Relays have it, and an edge keeps a copy in case it loses them.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use longspan_proto::{
     ids::RoomName,
     snapshot::{RECORDING, RecordingRule},
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{actions::announced, rooms::TICK};
 use crate::recorder::Recorder;
@@ -14,16 +14,21 @@ use crate::recorder::Recorder;
 /// After a recording's end, relays know within this time whether it was stopped on request.
 const SETTLED: Duration = Duration::from_secs(3);
 
+/// Without a controller the rule cannot change, so an edge that has a copy waits no longer for a relay.
+const PROMPT: Duration = Duration::from_millis(300);
+
 impl Recorder {
     /// The relays' answer, or else the copy.
     pub(super) async fn rule(&self, name: &RoomName) -> Result<RecordingRule, String> {
-        let node = &self.streams.node;
-        node.knowledge().check()?;
+        self.streams.node.knowledge().check()?;
         let copy = self.rules.lock().get(name).cloned();
-        if let Some(copy) = copy.clone().filter(|_| node.attached().is_empty()) {
-            return Ok(copy);
-        }
-        let answer = self.ask_for_rule(name).await;
+        let answer = match copy.as_ref().filter(|_| self.is_cut_off.load(Relaxed)) {
+            None => self.ask_for_rule(name).await,
+            Some(copy) => match timeout(PROMPT, self.ask_for_rule(name)).await {
+                Ok(answer) => answer,
+                Err(_) => return Ok(copy.clone()),
+            },
+        };
         if let (Ok(answer), Some(copy)) = (&answer, self.rules.lock().get_mut(name)) {
             copy.clone_from(answer);
         }

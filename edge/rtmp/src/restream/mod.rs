@@ -127,7 +127,26 @@ impl Push {
                 sleep(pause).await;
             }
         };
-        self.streams.stop.run_until_cancelled(attempts).await;
+        tokio::select! {
+            _ = self.streams.stop.run_until_cancelled(attempts) => {}
+            Some(()) = self.class_ended() => self.report(|it| it.is_live = false),
+        }
+    }
+
+    /// None if the job outlasts its class. The controller withdraws it too, unless that is out of reach.
+    async fn class_ended(&self) -> Option<()> {
+        let task = task(&self.job).filter(|task| task.class_ms > 0)?;
+        let name = RoomName {
+            tenant: task.tenant.parse().ok()?,
+            room: task.room.parse().ok()?,
+        };
+        let room = self.streams.rooms.get(&name).ok()?;
+        let mut states = room.state();
+        let ended = states.wait_for(|state| {
+            let control = state.as_ref().and_then(|state| state.control.as_ref());
+            control.is_some_and(|control| control.ended_ms > task.class_ms)
+        });
+        ended.await.ok().map(drop)
     }
 
     /// Connects only when there is a frame to send: servers drop a publisher that is silent.

@@ -13,7 +13,7 @@ pub fn run(backbone: &Backbone, line: &str) -> String {
     output + &errors
 }
 
-async fn say(socket: &mut Socket, key: Option<&str>, text: &str) {
+pub async fn say(socket: &mut Socket, key: Option<&str>, text: &str) {
     socket.sent += 1;
     let mut message =
         json!({"t": "pub", "n": socket.sent, "class": "log", "topic": "chat", "body": text});
@@ -26,7 +26,7 @@ async fn say(socket: &mut Socket, key: Option<&str>, text: &str) {
 }
 
 /// The state and history that a new member gets.
-async fn welcome(edge: &str, school: &School, room: &str) -> String {
+pub async fn welcome(edge: &str, school: &School, room: &str) -> String {
     let token = school.student(room, "zoe");
     let url = format!("{edge}/rooms/{room}/messages?history=1&token={token}");
     let connect = async || WebSocket::connect(&url, &[]).await;
@@ -201,7 +201,7 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
     assert!(!json!(stored).to_string().contains("anna"));
     assert!(!records(backbone.data()).contains("anna"));
 
-    // Only a new class starts empty, and only on request.
+    // Only a new class starts empty.
     let next_class = async |options: &str| {
         api.post("/rooms/math/end", json!({})).await;
         run(
@@ -210,6 +210,7 @@ async fn a_participant_and_a_room_are_erased_and_a_class_starts_empty() {
         );
         welcome(&edge, &school, "math").await
     };
+    run(&backbone, "tenant set north --start-empty=false");
     assert!(next_class("").await.contains("hand/benjamin"));
     run(&backbone, "tenant set north --start-empty");
     api.post("/rooms", json!({"room": "math"})).await;

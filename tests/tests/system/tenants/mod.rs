@@ -8,6 +8,7 @@ mod greedy;
 mod history;
 mod keys;
 mod limits;
+mod next_class;
 mod p2p;
 mod scheduling;
 mod server_api;

@@ -33,6 +33,13 @@ impl Policies {
         control.is_some_and(|it| it.is_closed(cx.now.unix_ms))
     }
 
+    /// Whether a room's class inherits the messages and state of the one that has ended.
+    pub fn inherits(&self, name: &RoomName) -> bool {
+        let (control, tenant) = (self.controls.get(name), self.tenants.get(&name.tenant));
+        control.is_some_and(|it| it.inherits_ms == Some(it.ended_ms))
+            || tenant.is_some_and(|it| it.keeps_state)
+    }
+
     /// What edges enforce in a room.
     pub fn room_control(
         &self,
@@ -49,6 +56,8 @@ impl Policies {
         control::RoomControl {
             livekit_refresh: tenant.is_some_and(|it| it.livekit_refresh),
             livekit_chat: tenant.is_some_and(|it| it.livekit_chat),
+            keeps_state: tenant.is_some_and(|it| it.keeps_state),
+            inherits_ms: resource.inherits_ms.unwrap_or(0),
             empty_timeout_s,
             departure_timeout_s,
             max_participants: created.and_then(|it| it.max_participants).unwrap_or(0),

@@ -171,6 +171,20 @@ pub fn group_of_room(state: &State, room: &RoomName) -> Option<GroupId> {
     state.rooms.get(room)?.group
 }
 
+/// When a room was last ended; 0: never.
+pub fn ended_ms(state: &State, room: &RoomName) -> u64 {
+    state.policies.control(room).map_or(0, |it| it.ended_ms)
+}
+
+/// The end of a room that the class in its log has to follow; 0: none. A closed room is read as it has ended, until somebody
+/// writes to it.
+pub fn class_after_ms(state: &State, room: &RoomName, writes: bool) -> u64 {
+    let is_due = (writes || !state.policies.is_closed(&state.cx, room))
+        && !state.policies.inherits(room)
+        && super::backbone_version(state) >= longspan_proto::version::CURRENT;
+    if is_due { ended_ms(state, room) } else { 0 }
+}
+
 /// The relay that leads a group, and its generation.
 pub fn group_leader(state: &State, id: GroupId) -> Option<(&NodeId, Generation)> {
     state.groups.leader(&state.nodes, id)

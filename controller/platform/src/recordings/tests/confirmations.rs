@@ -23,7 +23,13 @@ fn finished() -> (World, Edge) {
 }
 
 fn missing(world: &World) -> Vec<String> {
-    Vec::from_iter(world.recording.missing().into_iter().map(|it| it.node))
+    Vec::from_iter(
+        world
+            .recording
+            .missing(&world.edges)
+            .into_iter()
+            .map(|it| it.node),
+    )
 }
 
 #[test]

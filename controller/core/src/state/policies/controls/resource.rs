@@ -27,9 +27,12 @@ pub struct Tenant {
     pub quotas: Quotas,
     /// What applies where a room's own policy has no value.
     pub policy: Option<Policy>,
-    /// Its rooms are created without the messages and state of earlier classes.
+    /// Its rooms are created without earlier messages and state, also if no class has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub start_empty: bool,
+    /// The next class in its rooms begins with them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_state: bool,
     /// Whether LiveKit's sessions continue after their tokens have expired.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub livekit_refresh: bool,
@@ -108,6 +111,9 @@ pub struct Control {
     /// The agents that were requested for it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dispatches: Vec<Dispatch>,
+    /// The class after the end at this time inherits the messages and state of the earlier one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inherits_ms: Option<u64>,
     /// It has opted in to P2P delivery.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub p2p: bool,
