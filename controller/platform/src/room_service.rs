@@ -20,7 +20,7 @@ use prost::Message;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{Error, Services};
+use crate::{Error, Services, erasures::Start};
 
 /// Each call writes an audit record.
 // limit: calls per second to LiveKit's server API | tenant | `resource_exhausted` after a burst of ten seconds' worth
@@ -303,7 +303,7 @@ impl Services {
         let is_known = self.listed_room(&room).await?.is_some();
         match request.method.as_str() {
             "CreateRoom" => {
-                if self.prepare_class(&room, None).await? {
+                if self.prepare_class(&room, None).await? == Start::Cleared {
                     self.clear_log(&room).await?;
                 }
                 self.set_room(&room, request, author).await?;

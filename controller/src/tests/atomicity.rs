@@ -114,7 +114,7 @@ fn script() -> Vec<(&'static str, Value)> {
         ("/tariffs/internet", json!({"price": 0.1}), "/tariffs/internet/remove", json!({})),
         ("/recording-stores", store, "/recording-stores/s3/remove", json!({})),
         ("/recording-policies", north(json!({"keep_s": 3600})), "/recording-policies", north(json!({"reset": true}))),
-        ("/restreams", north(json!({"room": "math", "stream": "teacher", "url": "rtmp://127.0.0.1:1/live", "key": "k"})), "/restreams/$/remove", json!({})),
+        ("/restreams", north(json!({"room": "math", "stream": "teacher", "url": "rtmp://127.0.0.1:1/live", "key": "k", "permanent": true})), "/restreams/$/remove", json!({})),
         ("/rooms/math/participants/bob/ban?tenant=north", json!({"ttl_s": 3600}), "/rooms/math/participants/bob/unban?tenant=north", json!({})),
     ];
     let mut script = vec![

@@ -279,7 +279,8 @@ impl World {
                 state,
                 room,
                 &register.edges(),
-                now_ms.saturating_sub(ended_ms),
+                register.class_ms..ended_ms,
+                now_ms,
             );
             let (new, visitors) = register.finish(&witnesses).expect("it has ended");
             if !self.records.classes.contains_key(&key) {

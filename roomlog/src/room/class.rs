@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use longspan_proto::{
-    ids::{RoomName, SessionId},
+    ids::RoomName,
     wire::{
         Error, Reader,
         envelope::{Class, Envelope},
@@ -14,14 +14,12 @@ use longspan_proto::{
 
 use super::{
     Change, Limits, Room,
-    erasure::{PLACEHOLDER_KEY, is_presence},
+    erasure::{CLASS_SESSION, PLACEHOLDER_KEY},
     history::History,
 };
 
 /// What arrives this long after an end, in ms, was under way then. Clocks may also differ by as much.
 const UNDER_WAY_MS: u64 = 2_000;
-/// The session of the message that announces a new class.
-pub(super) const SESSION: SessionId = SessionId([0xff; 16]);
 /// The first byte of the encoding. No journal begins with it.
 const MARK: u8 = 0;
 
@@ -33,11 +31,6 @@ pub(super) struct RoomClass {
     pub chat: History,
     /// Those of earlier classes, which only the operator API reads.
     pub earlier: History,
-}
-
-/// Whether a message announces a new class. Keys were deleted with it.
-pub fn begins_class(message: &Envelope) -> bool {
-    is_presence(message) && message.session == SESSION
 }
 
 impl Room {
@@ -77,7 +70,7 @@ impl Room {
                 key: PLACEHOLDER_KEY.into(),
                 body: Bytes::new(),
             };
-            let marker = self.put(wall, name, SESSION, change);
+            let marker = self.put(wall, name, CLASS_SESSION, change);
             class.start = ClassStart {
                 after_ms,
                 earlier_seq,

@@ -12,10 +12,12 @@ use longspan_proto::{
     wire::{envelope::Envelope, roster::TOPIC},
 };
 
-use super::{Change, Room, Rules, begins_class, history::History, mentions::Mentions, presence};
+use super::{Change, Room, Rules, history::History, mentions::Mentions, presence};
 
 /// A placeholder deletes the presence of the empty name, which no member has. So any reader can apply it.
 pub(super) const PLACEHOLDER_KEY: &str = "presence/";
+/// With this session it announces a new class instead.
+pub(super) const CLASS_SESSION: SessionId = SessionId([0xff; 16]);
 
 /// The classroom's keys `PREFIX/MEMBER` are about that member, whoever wrote them.
 const MEMBER_PREFIXES: [&str; 3] = ["hand", "stage", "vote"];
@@ -25,6 +27,11 @@ pub fn is_placeholder(message: &Envelope) -> bool {
     is_presence(message)
         && message.key.as_deref() == Some(PLACEHOLDER_KEY)
         && !begins_class(message)
+}
+
+/// Whether a message announces a new class. Keys were deleted with it.
+pub fn begins_class(message: &Envelope) -> bool {
+    is_presence(message) && message.session == CLASS_SESSION
 }
 
 impl Room {
@@ -117,7 +124,7 @@ impl Room {
 }
 
 /// Whether the room itself wrote it.
-pub(super) fn is_presence(message: &Envelope) -> bool {
+fn is_presence(message: &Envelope) -> bool {
     message.topic == TOPIC && message.n == 0
 }
 

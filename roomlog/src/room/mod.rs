@@ -26,7 +26,9 @@ use longspan_proto::{
 };
 
 pub use self::{
-    budget::sheet_of, class::begins_class, erasure::is_placeholder, retention::Retention,
+    budget::sheet_of,
+    erasure::{begins_class, is_placeholder},
+    retention::Retention,
 };
 use self::{
     class::RoomClass,

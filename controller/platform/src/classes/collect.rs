@@ -213,12 +213,10 @@ impl Classes {
         class: &Class,
         register: &Register,
     ) -> Result<Witnesses, Error> {
-        let age_ms = register
-            .end
-            .as_ref()
-            .map_or(0, |end| unix_ms().saturating_sub(end.at_ms));
+        let now_ms = unix_ms();
+        let time = register.class_ms..register.end.as_ref().map_or(now_ms, |end| end.at_ms);
         let (room, edges) = (class.name(), register.edges());
-        let known = move |state: &State| Witnesses::of(state, &room, &edges, age_ms);
+        let known = move |state: &State| Witnesses::of(state, &room, &edges, time, now_ms);
         self.cx.backbone.inspect(known).await
     }
 

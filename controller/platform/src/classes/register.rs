@@ -1,6 +1,9 @@
 //! Adds up the attendance of one class from its events. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use longspan_core::state::{State, query};
 use longspan_proto::{
@@ -155,11 +158,18 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// As of now, for a class that has these [`edges`](Register::edges), and has ended this long ago.
-    pub fn of(state: &State, room: &RoomName, edges: &[String], age_ms: u64) -> Witnesses {
+    /// As of `now_ms`, for a class that has these [`edges`](Register::edges) and this time.
+    pub fn of(
+        state: &State,
+        room: &RoomName,
+        edges: &[String],
+        time: Range<u64>,
+        now_ms: u64,
+    ) -> Witnesses {
+        let is_late = now_ms > time.end + 2 * LATE_MS;
         Witnesses {
             presence: query::presence(state),
-            others: query::witnesses(state, room, edges, age_ms > 2 * LATE_MS),
+            others: query::witnesses(state, room, edges, time.start, is_late),
             handed_over: query::handed_over(state),
             asks_all: query::backbone_version(state) >= CURRENT,
         }

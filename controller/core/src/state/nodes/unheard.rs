@@ -17,6 +17,8 @@ pub const UNKNOWN_FOR: Duration = Duration::from_secs(2 * 3_600);
 const CATCH_UP_MS: u64 = 30_000;
 /// A node that was down counts as away for this long after its return: the others of its country are still reconnecting.
 const RETURN_MS: u64 = 15_000;
+/// A return is remembered for as long as a class can last, in ms.
+const REMEMBERED_MS: u64 = 24 * 3_600_000;
 /// The rooms that are remembered of one edge.
 const MAX_ROOMS: usize = 4_096;
 
@@ -128,6 +130,13 @@ impl Nodes {
                 .is_some_and(|at_ms| cx.now.unix_ms < at_ms + RETURN_MS)
     }
 
+    /// Whether a node has come back since this time, even if it is gone again.
+    pub fn has_returned_since(&self, id: &NodeId, since_ms: u64) -> bool {
+        self.returned
+            .get(id)
+            .is_some_and(|at_ms| *at_ms >= since_ms)
+    }
+
     /// The rooms that are waited for at some edges.
     pub fn rooms_unheard_at(
         &self,
@@ -179,6 +188,6 @@ impl NodesMut<'_> {
         self.nodes.failed.expire(now_ms);
         self.nodes
             .returned
-            .retain(|_, at_ms| now_ms < *at_ms + RETURN_MS);
+            .retain(|_, at_ms| now_ms < *at_ms + REMEMBERED_MS);
     }
 }

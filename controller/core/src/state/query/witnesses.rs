@@ -95,18 +95,19 @@ pub fn edges_in_doubt(
 }
 
 /// The edges that may have events of a room that its journal lacks. `reported`: those in the events of its class, with whom others
-/// of their countries may have held it behind a closed border. `is_late`: it has ended without a controller, so any edge may have.
+/// of their countries may have held it behind a closed border. So may those of a country that has been back since `started_ms`.
+/// `is_late`: it has ended without a controller, so any edge may have.
 pub fn witnesses(
     state: &State,
     name: &RoomName,
     reported: &[String],
+    started_ms: u64,
     is_late: bool,
 ) -> Vec<NodeId> {
     let (cx, nodes) = (&state.cx, &state.nodes);
-    let known = nodes
-        .membership()
-        .known()
-        .filter(|(id, _)| reported.iter().any(|it| **it == ***id));
+    let known = nodes.membership().known().filter(|(id, _)| {
+        reported.iter().any(|it| **it == ***id) || nodes.has_returned_since(id, started_ms)
+    });
     let countries = BTreeSet::from_iter(known.map(|(_, it)| &it.info.country));
     // One that is silent beside a working relay has failed.
     let is_cut_off = |it: &KnownNode| {
