@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     time::Duration,
 };
 
@@ -70,6 +71,12 @@ pub(super) struct History {
     pub published: Generation,
     pub hls_base: u64,
     pub ended: u64,
+    /// The [hash](hash_of) of the edge that has registered the highest generation, and that generation.
+    pub registered: (u64, u64),
+}
+
+fn hash_of(edge: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(edge)
 }
 
 impl Room {
@@ -198,7 +205,7 @@ impl Room {
                 );
             }
         }
-        for (registration, until) in edges.values() {
+        for (edge, (registration, until)) in &edges {
             for stream in &registration.streams {
                 let replaced = if stream.is_settled {
                     stream.generation.saturating_sub(1)
@@ -207,6 +214,9 @@ impl Room {
                 };
                 let history =
                     self.note(&stream.stream, stream.generation, stream.hls_base, replaced);
+                if stream.is_settled && history.registered.1 < stream.generation {
+                    history.registered = (hash_of(edge), stream.generation);
+                }
                 // Its edge was only out of reach.
                 if until.is_none() && history.ended == stream.generation {
                     history.ended = replaced;
@@ -358,18 +368,19 @@ impl Room {
                 .map(|(edge, stream)| (edge.clone(), stream.clone())),
         );
         streams.sort_by_key(|(_, stream)| stream.generation);
-        let listed = sent
-            .iter()
-            .filter(|_| is_outdated)
-            .flat_map(|sent| &sent.streams)
-            // A stream abroad may have outlasted a later one that has ended, without learning of it.
-            .filter(|it| {
-                let known = self.history(&it.stream);
+        let listed = sent.iter().flat_map(|sent| &sent.streams).filter(|it| {
+            let known = self.history(&it.stream);
+            let (edge, generation) = known.registered;
+            let is_replaced = edge == hash_of(&it.origin) && generation > it.generation;
+            // A stream abroad may have outlasted a later one at another edge, without learning of it.
+            let is_over = || {
                 !cx.contact.is_confirmed
                     || known.ended < known.published.0
                     || known.ended == it.generation
                     || it.origin.parse().is_ok_and(|edge| cx.is_domestic(&edge))
-            });
+            };
+            is_replaced || (is_outdated && is_over())
+        });
         Overlay {
             settings: self
                 .settings

@@ -300,6 +300,11 @@ impl Hub {
             let now = context.clock.now();
             let mut state = self.lock();
             let is_stalled = state.outbox.is_stalled(now);
+            // The log may have had no space for the room.
+            if state.view.awaits_class() {
+                state.class_sent = None;
+                self.has_requests.notify_one();
+            }
             for request in state.outbox.expire(now) {
                 let (n, why) = (request.n, state.why_no_leader());
                 state.respond(request.member, LeaderResponse::Unavailable { n, why });

@@ -194,6 +194,11 @@ impl View {
         self.id.is_some() && self.class.after_ms >= self.ended_ms
     }
 
+    /// Whether it has the room's state, but that of a class that has ended.
+    pub fn awaits_class(&self) -> bool {
+        self.id.is_some() && !self.is_loaded()
+    }
+
     /// From now on, only the class after the room's end at this time counts as loaded.
     pub fn expect_class(&mut self, ended_ms: u64) {
         self.ended_ms = ended_ms;

@@ -329,6 +329,9 @@ impl Journal {
         let Some(position) = attendee.sessions.iter().position(|it| **it == id.0) else {
             return stays::correct(&mut self.events, attendee, session, at_ms);
         };
+        if let Leave::Reported(_) = why {
+            stays::extend(&mut self.events, attendee, position, session, at_ms);
+        }
         stays::end(attendee, position, session, at_ms, why);
         attendee.sessions.remove(position);
         session.present = session.present.saturating_sub(1);

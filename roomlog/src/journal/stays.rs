@@ -111,3 +111,33 @@ pub(super) fn correct(
         };
     }
 }
+
+/// An edge that was taken for lost has reported the join at this position again, and now its leave. If the class of the
+/// estimated leave has ended meanwhile, no event of that class would say so.
+pub(super) fn extend(
+    events: &mut VecDeque<RoomEvent>,
+    attendee: &Attendee,
+    position: usize,
+    session: &EdgeSession,
+    at_ms: u64,
+) {
+    let Ok(estimated) = events.binary_search_by_key(&attendee.estimated_seq, |it| it.seq) else {
+        return;
+    };
+    let is_end = |it: &&RoomEvent| it.ends && it.identity.is_empty() && it.stream.is_empty();
+    let Some(ended_ms) = events.range(estimated..).find(is_end).map(|end| end.at_ms) else {
+        return;
+    };
+    let (from_ms, mut stays) = (
+        since(attendee)[position],
+        events[estimated].stays.iter_mut(),
+    );
+    if let Some(stay) = stays.rfind(|it| it.estimated_for == session.edge && it.from_ms == from_ms)
+    {
+        *stay = Stay {
+            from_ms,
+            until_ms: at_ms.min(ended_ms).max(from_ms),
+            ..Stay::default()
+        };
+    }
+}

@@ -67,6 +67,7 @@ const CONTROLLER: &[(&str, &str)] = &[
     (READ_ROOM, "list_room_events get_attendance get_attendance_csv"),
     (READ_TENANT, "list_classes get_class get_class_attendance get_class_attendance_csv get_class_retention"),
     (ADMINISTER_TENANT, "set_class_retention"),
+    (OPERATE_TENANT, "list_class_messages"),
     (READ, "get_database"),
     (ADMINISTER, "set_database remove_database"),
     (READ_TENANT, "diagnose_room"),

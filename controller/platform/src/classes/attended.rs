@@ -56,7 +56,7 @@ impl Classes {
 pub fn is_of(recording: &Range<u64>, class: &Range<u64>) -> bool {
     let length = |time: &Range<u64>| time.end.saturating_sub(time.start);
     let both = recording.start.max(class.start)..recording.end.min(class.end);
-    !both.is_empty() && 2 * length(&both) >= length(recording).min(length(class))
+    !both.is_empty() && length(&both) >= length(recording).min(length(class)) / 2
 }
 
 #[cfg(test)]
@@ -65,6 +65,7 @@ mod tests {
 
     #[test]
     fn a_recording_is_not_of_a_class_that_it_only_touches() {
+        assert!(is_of(&(2_000..u64::MAX), &(1_000..u64::MAX)));
         let class = 1_000..4_000;
         for (recording, expected) in [
             (1_500..1_600, true),

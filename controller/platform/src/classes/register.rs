@@ -20,8 +20,10 @@ use super::{
 /// What a journal has in place of an erased identity.
 const ERASED: &str = "(erased)";
 
-/// A join that is less than this before its class's start was not reported late, in ms.
-const LATE_MS: u64 = 5_000;
+/// A join that is less than this before its class's start does not change that, in ms. Clocks may differ by as much.
+const EARLY_MS: u64 = 1_000;
+/// A class whose end is stored later than this has ended without a controller, in ms.
+const LATE_MS: u64 = 10_000;
 
 /// The events of a class so far.
 #[derive(Debug, Default)]
@@ -99,7 +101,7 @@ fn add(registers: &mut Vec<Register>, event: RoomEvent, left_ms: Option<u64>) {
         }
     }
     // The journal corrects these when their edges report.
-    if event.reason == "room_ended" && !event.stays.is_empty() {
+    if !event.stays.is_empty() {
         register.amended_seq = event.seq;
     }
     if is_about_room {
@@ -166,7 +168,7 @@ impl Witnesses {
         time: Range<u64>,
         now_ms: u64,
     ) -> Witnesses {
-        let is_late = now_ms > time.end + 2 * LATE_MS;
+        let is_late = now_ms > time.end + LATE_MS;
         Witnesses {
             presence: query::presence(state),
             others: query::witnesses(state, room, edges, time.start, is_late),
@@ -335,7 +337,7 @@ impl Register {
         let earlier = visitors
             .iter()
             .filter_map(|Visitor(_, _, first_ms, left_ms, ..)| {
-                (first_ms + LATE_MS < class_ms || (1..class_ms).contains(left_ms))
+                (first_ms + EARLY_MS < class_ms || (1..class_ms).contains(left_ms))
                     .then_some(*first_ms)
             });
         end.first_joined_ms = earlier.min();

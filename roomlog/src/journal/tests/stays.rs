@@ -53,3 +53,19 @@ fn a_leave_that_is_reported_after_the_next_class_began_corrects_its_stay() {
     group.report(&mut one, [event("anna", true, 200)]);
     assert_eq!(stays(group.journal()), ["100..200"]);
 }
+
+#[test]
+fn a_lost_edge_that_returns_in_the_next_class_corrects_the_stay_in_its_own() {
+    let (mut group, mut one, mut two) = (Group::new(), reporter(1), reporter(2));
+    group.report(&mut one, [event("anna", false, 100)]);
+    group.now_ms = 60_000;
+    group.lose(|_| true);
+    group.now_ms = 95_000;
+    let reopened = RoomEvent {
+        ended_ms: 90_000,
+        ..event("anna", false, 91_000)
+    };
+    group.report(&mut two, [reopened]);
+    group.report(&mut one, [event("anna", true, 80_000)]);
+    assert_eq!(stays(group.journal()), ["100..80000"]);
+}

@@ -57,6 +57,10 @@ impl Membership {
             .is_some_and(|known| known.down_ms.is_some())
     }
 
+    pub(super) fn has(&self, node: &NodeId) -> bool {
+        self.known.contains_key(node)
+    }
+
     pub(super) fn has_handed_over(&self, node: &NodeId) -> bool {
         self.known
             .get(node)

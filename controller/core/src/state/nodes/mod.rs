@@ -45,6 +45,8 @@ pub(crate) struct Nodes {
     failed: Unheard,
     /// When nodes that were down have come back, Unix ms.
     returned: BTreeMap<NodeId, u64>,
+    /// When nodes without a session were last heard by another node, Unix ms.
+    overheard: BTreeMap<NodeId, u64>,
     name_conflicts: NameConflicts,
 }
 

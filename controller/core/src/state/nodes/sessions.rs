@@ -197,6 +197,10 @@ impl NodesMut<'_> {
             .limits
             .lease_ttl_of(info.role, self.nodes.by_id.len());
         let is_new = !self.nodes.by_id.contains_key(&id);
+        // Its lease may have ended while no controller led, so that it was never marked as down.
+        if is_new && self.nodes.membership.has(&id) {
+            self.nodes.returned.insert(id.clone(), self.cx.now.unix_ms);
+        }
         let node = self
             .nodes
             .by_id
@@ -273,6 +277,13 @@ impl NodesMut<'_> {
                 self.cx.event(event);
             }
         }
+        let heard = self.nodes.by_id.get(id).map(|node| &node.hears);
+        let cut_off = heard
+            .into_iter()
+            .flatten()
+            .filter(|it| !self.nodes.is_connected(it));
+        let cut_off = Vec::from_iter(cut_off.map(|it| (it.clone(), self.cx.now.unix_ms)));
+        self.nodes.overheard.extend(cut_off);
     }
 
     /// Renews the leases of nodes without a session to which `reporter` has a link, and of the edges attached to them.

@@ -130,11 +130,9 @@ impl Nodes {
                 .is_some_and(|at_ms| cx.now.unix_ms < at_ms + RETURN_MS)
     }
 
-    /// Whether a node has come back since this time, even if it is gone again.
+    /// Whether a node has come back or was heard since this time, even if it is gone again.
     pub fn has_returned_since(&self, id: &NodeId, since_ms: u64) -> bool {
-        self.returned
-            .get(id)
-            .is_some_and(|at_ms| *at_ms >= since_ms)
+        self.returned.get(id).max(self.overheard.get(id)) >= Some(&since_ms)
     }
 
     /// The rooms that are waited for at some edges.
@@ -186,8 +184,8 @@ impl NodesMut<'_> {
         let now_ms = self.cx.now.unix_ms;
         self.nodes.unheard.expire(now_ms);
         self.nodes.failed.expire(now_ms);
-        self.nodes
-            .returned
-            .retain(|_, at_ms| now_ms < *at_ms + REMEMBERED_MS);
+        for times in [&mut self.nodes.returned, &mut self.nodes.overheard] {
+            times.retain(|_, at_ms| now_ms < *at_ms + REMEMBERED_MS);
+        }
     }
 }
