@@ -16,7 +16,7 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Push a stream to an RTMP or RTMPS server whenever it is published
+    /// Push a stream to an RTMP or RTMPS server until its class ends
     Add {
         /// The room
         room: String,

@@ -16,7 +16,7 @@ use longspan_platform::restreams::Near;
 
 /// Restream a stream to a destination
 ///
-/// The stream is pushed whenever it is published, until the destination is removed. A stream has at most 20.
+/// The stream is pushed whenever it is published, until its class ends unless it is `permanent`. A stream has at most 20.
 #[utoipa::path(post, path = "/restreams", request_body = RestreamRequest, responses((status = OK, body = Restream)))]
 pub async fn add_restream(app: Call, Body(body): Body<RestreamRequest>) -> Reply<Restream> {
     let room = app.room(&body.room, body.tenant.as_deref())?;

@@ -135,9 +135,9 @@ impl Verb {
 /// Which of a room's recordings a user gets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Replays {
-    /// All that have ended, and not only those of the classes that she has attended.
+    /// All, and not only those of the classes that she has attended.
     pub all: bool,
-    /// The one in progress, because she could watch its class.
+    /// Also one in progress, because she could watch its class.
     pub live: bool,
 }
 

@@ -121,7 +121,7 @@ impl Events {
                 }
                 let room = rooms.find(&it.name);
                 let ended_ms = room.map_or(0, |room| room.with_control(|it| it.ended_ms));
-                !it.queue.lock().has_reported(ended_ms)
+                !it.queue.lock().has_reported(ended_ms.max(asked.ended_ms))
             };
             query
                 .responder

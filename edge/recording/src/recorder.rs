@@ -84,7 +84,7 @@ pub struct Recorder {
     pub(crate) live: Mutex<HashMap<String, Weak<Spool>>>,
     /// The edge has had no working controller for some seconds.
     pub(crate) is_cut_off: AtomicBool,
-    /// The last answers about the rules of rooms that are not being recorded, for when no relay answers.
+    /// The last answers about the rules of its rooms, for when no relay answers.
     pub(crate) rules: Mutex<HashMap<RoomName, RecordingRule>>,
     /// Held while the edge starts or joins a recording by itself.
     pub(crate) starting: tokio::sync::Mutex<()>,

@@ -250,7 +250,12 @@ impl World {
                 .filter(|it| it.edge == *edge && it.watch.room() == room);
             presence.get(self.layout.name(*edge).as_str()) == Some(&true)
                 && self.answers(state, *edge)
-                && own.all(|it| it.queue.has_reported(self.known_end(*edge, room)))
+                && own.all(|it| {
+                    it.queue.has_reported(
+                        self.known_end(*edge, room)
+                            .max(query::ended_ms(state, room)),
+                    )
+                })
         };
         let reported = (self.layout.relays..self.nodes.len()).filter(has_reported);
         let reported = Vec::from_iter(reported.map(|edge| self.layout.name(edge).to_string()));

@@ -326,7 +326,14 @@ impl World {
             request.banned.is_some(),
         );
         self.records.requests.insert(number, request);
-        if let Some((_, round)) = confirmed.filter(|(c, _)| self.leading() == Some(*c)) {
+        if let Some((c, round)) = confirmed.filter(|(c, _)| self.leading() == Some(*c)) {
+            // As the platform does, it also asks the edges that have returned meanwhile.
+            let serving = query::serving(self.leader_state().expect("it leads"), &room);
+            let asked = [&round.confirmed, &round.waiting, &round.unreached];
+            let is_asked = |edge: usize| asked.iter().any(|edges| edges.contains(&edge));
+            if !serving.iter().all(|edge| is_asked(self.layout.index(edge))) {
+                return self.ask_to_confirm(c, number);
+            }
             let relays = Vec::from_iter(
                 round
                     .confirmed

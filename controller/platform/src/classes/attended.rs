@@ -40,9 +40,8 @@ impl Classes {
         let is_unstored = |class: &Class| class.end.is_none() || class.is_confined;
         for (_, class) in self.all.list(recent, UNSTORED, is_unstored).await? {
             match self.register(logs, &class).await {
-                Ok(register) if register.has(identity) => {
-                    times.push(class.started_ms..class.end.as_ref().map_or(now_ms, |end| end.at_ms))
-                }
+                Ok(register) if register.has(identity) => times
+                    .push(class.started_ms..class.end.as_ref().map_or(u64::MAX, |end| end.at_ms)),
                 Ok(_) => {}
                 // She still gets the others.
                 Err(why) => tracing::debug!(%room, %why, "cannot read a class's attendance"),
@@ -56,7 +55,11 @@ impl Classes {
 pub fn is_of(recording: &Range<u64>, class: &Range<u64>) -> bool {
     let length = |time: &Range<u64>| time.end.saturating_sub(time.start);
     let both = recording.start.max(class.start)..recording.end.min(class.end);
-    !both.is_empty() && length(&both) >= length(recording).min(length(class)) / 2
+    let is_running = |time: &Range<u64>| time.end == u64::MAX;
+    // A recording in progress may go on to have the next class.
+    (is_running(class) || !is_running(recording))
+        && !both.is_empty()
+        && length(&both) >= length(recording).min(length(class)) / 2
 }
 
 #[cfg(test)]

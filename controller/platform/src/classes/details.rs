@@ -28,7 +28,7 @@ impl Services {
         let time = class.began_ms()..class.end.as_ref().map_or(u64::MAX, |end| end.at_ms);
         // That of the next class may begin just before its end.
         recordings.retain(|it| {
-            let own = it.started_ms..it.ended_ms.unwrap_or(u64::MAX);
+            let own = it.started_ms..it.ended_ms.unwrap_or(time.end.max(unix_ms()));
             own.is_empty() || attended::is_of(&own, &time)
         });
         Ok(api::ClassDetails {
@@ -51,13 +51,29 @@ impl Services {
     ) -> Result<api::RoomMessages, Error> {
         /// A room's log outlasts its last use by this time, in ms.
         const KEPT_MS: u64 = 3_600_000;
+        /// More classes than a room has while it retains a message.
+        const LATER: usize = 10_000;
         let class = self.classes.find(id, tenant).await?;
         let ended_ms = class.end.as_ref().map_or(u64::MAX, |end| end.at_ms);
-        let time = Some((class.began_ms(), ended_ms));
-        let page = self
+        // Users at an edge that is cut off can write until that learns of the end.
+        let later = Query {
+            first: class.id(),
+            ..Query::of(None, Some(&class.name()))
+        };
+        let later = self
+            .classes
+            .all
+            .list(later, LATER, |it| it.started_ms > class.started_ms)
+            .await?;
+        let next_ms = later.last().map_or(u64::MAX, |(_, next)| next.began_ms());
+        let time = Some((class.began_ms(), ended_ms.max(next_ms - 1)));
+        let mut page = self
             .logs
             .messages(&class.name(), time, after, limit)
             .await?;
+        // The application has prepared those for the next class.
+        page.messages
+            .retain(|it| it.at_ms <= ended_ms || !it.from.is_empty());
         if after == 0 && page.messages.is_empty() && unix_ms().saturating_sub(ended_ms) > KEPT_MS {
             return Err(Error::Refused(format!(
                 "class {id} ended more than an hour ago, and its room has none of its messages"

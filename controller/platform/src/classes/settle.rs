@@ -84,13 +84,13 @@ impl Classes {
         if awaited(&end.unreported).next().is_none() {
             return Ok(Default::default());
         }
-        let (room, handed_over) = (
-            &class.name(),
-            self.cx.backbone.inspect(query::handed_over).await?,
-        );
+        let (room, name) = (&class.name(), class.name());
+        let known = move |state: &_| (query::handed_over(state), query::ended_ms(state, &name));
+        let (handed_over, ended_ms) = self.cx.backbone.inspect(known).await?;
         let request = Request::Reported(ReportedQuery {
             tenant: room.tenant.to_string(),
             room: room.room.to_string(),
+            ended_ms,
         });
         let back = awaited(&end.unreported).filter(|edge| presence.get(*edge) == Some(&true));
         let asked =

@@ -49,20 +49,19 @@ impl From<Error> for LinkError {
 /// Which of a room's recordings a user gets.
 #[derive(Debug)]
 pub struct ReplayRights {
-    /// The one in progress.
+    /// Also one in progress.
     pub live: bool,
-    /// Of the others, those of the classes at these times; none: all.
+    /// Only those of the classes at these times; none: all.
     pub classes: Option<Vec<Range<u64>>>,
 }
 
 impl ReplayRights {
     fn allow(&self, recording: &Recording) -> bool {
-        let time = recording.started_ms..recording.progress.ended_ms;
-        match &self.classes {
-            _ if time.end == 0 => self.live,
-            Some(classes) => classes.iter().any(|class| attended::is_of(&time, class)),
-            None => true,
-        }
+        let ended_ms = Some(recording.progress.ended_ms).filter(|ms| *ms > 0);
+        let time = recording.started_ms..ended_ms.unwrap_or(u64::MAX);
+        let is_hers = |class| attended::is_of(&time, class);
+        (self.live || ended_ms.is_some())
+            && (self.classes.as_ref()).is_none_or(|all| all.iter().any(is_hers))
     }
 }
 

@@ -6,9 +6,9 @@ use longspan_proto::{
     ids::RoomName,
     snapshot::{RECORDING, RecordingRule},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{actions::announced, rooms::TICK};
+use super::{actions::announced, report::created_ms, rooms::TICK};
 use crate::recorder::Recorder;
 
 /// After a recording's end, relays know within this time whether it was stopped on request.
@@ -35,24 +35,24 @@ impl Recorder {
         answer.or_else(|why| copy.ok_or(why))
     }
 
-    /// Has a copy whenever the room is not being recorded. Returns when this edge no longer serves it.
+    /// Keeps a copy. Returns when this edge no longer serves the room.
     pub(super) async fn keep_rule(&self, name: RoomName) -> RoomName {
-        let is_recorded = || {
-            let room = self.streams.rooms.find(&name)?;
-            let state = room.state().borrow().clone();
-            Some(state.as_deref().and_then(announced).is_some())
+        let recording = || {
+            let state = self.streams.rooms.find(&name)?.state().borrow().clone();
+            Some(state.as_deref().and_then(announced))
         };
-        let mut was_recorded = false;
-        while let Some(is_recorded) = is_recorded() {
-            if std::mem::replace(&mut was_recorded, is_recorded) || is_recorded {
-                self.rules.lock().remove(&name);
-                sleep(if is_recorded { TICK } else { SETTLED }).await;
-                continue;
-            }
-            if !self.rules.lock().contains_key(&name)
+        let mut due = Some(Instant::now());
+        while let Some(id) = recording() {
+            if due.is_some_and(|due| due <= Instant::now())
                 && let Ok(rule) = self.ask_for_rule(&name).await
             {
                 self.rules.lock().insert(name.clone(), rule);
+                due = None;
+            }
+            // Until the relays say otherwise, it counts as stopped on request, unless the room is ended.
+            if let (Some(id), Some(copy)) = (id, self.rules.lock().get_mut(&name)) {
+                copy.stopped = created_ms(&id).map(|at_ms| (id, at_ms));
+                due = Some(Instant::now() + SETTLED);
             }
             sleep(TICK).await;
         }

@@ -1,5 +1,7 @@
 //! Compares a room's classes, attendance, chat and bans with what its clients did.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::{
@@ -47,12 +49,21 @@ pub async fn compare<'a>(comparison: &mut Comparison<'a>, room: &[Held<'a>], fau
         comparison.add(format!("not {} classes: {}", room.len(), json!(classes)));
     }
 
-    let log = comparison
-        .get(&format!("/rooms/{name}/messages?tenant=north&limit=1000"))
-        .await;
+    // The classes on the two sides of a border may overlap.
+    let mut log = BTreeMap::new();
+    for class in classes {
+        let path = format!("/classes/{}/messages?limit=1000", text(&class["id"]));
+        let page = comparison.get(&path).await;
+        log.extend(
+            items(&page["messages"])
+                .iter()
+                .map(|it| (it["seq"].as_u64(), it.clone())),
+        );
+    }
+    let log = Vec::from_iter(log.into_values());
     for held in room {
         comparison.subject = &held.class.name;
-        chat(comparison, held, items(&log["messages"]));
+        chat(comparison, held, &log);
         ban(comparison, held, faults).await;
     }
 }

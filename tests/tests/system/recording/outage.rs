@@ -153,22 +153,26 @@ async fn an_edge_that_has_lost_its_relays_too_records_by_the_policy() {
     backbone.await_snapshots().await;
     run(&backbone, "recording policy --auto on");
     let teach = |room: &str| publish(&file, &format!("{}/live/{room}/teacher", edge.rtmp), 1);
-    let _earlier = teach("earlier");
-    let url = link(&edge.http, "earlier").await;
+    let earlier = teach("math");
+    let url = link(&edge.http, "math").await;
     eventually("something is stored", async || {
         !items(&manifest(&url).await["streams"]).is_empty()
     })
     .await;
+    let first = shown_after(&edge.http, "math", "").await;
+    run(&backbone, "room end math --closed-for 0s");
+    drop(earlier);
     let messages = format!("{}/rooms/math/messages", edge.http);
     let _student = WebSocket::connect(&messages, &[]).await.unwrap();
-    run(&backbone, "lab node kill controller-1");
-    // By then the edge has also read the policy of the student's room.
-    let _other = teach("art");
-    shown_after(&edge.http, "art", "").await;
+    newest(&backbone, "math", "it has ended", |it| {
+        it["state"] == "ready"
+    })
+    .await;
 
+    run(&backbone, "lab node kill controller-1");
     run(&backbone, "lab node kill hk-relay-1");
     let _teacher = teach("math");
-    let id = shown_after(&edge.http, "math", "").await;
+    let id = shown_after(&edge.http, "math", &first).await;
     run(&backbone, "lab node restart hk-relay-1");
     run(&backbone, "lab node restart controller-1");
     eventually("the controller leads", async || {

@@ -79,6 +79,7 @@ async fn the_next_student_gets_neither_the_chat_the_state_nor_the_recording_of_t
     .await;
     assert_eq!(replays("ben", student.clone()).await, ["recording"]);
     assert_eq!(replays("mother", parent).await, ["ready"]);
+    assert_eq!(replays("anna", student.clone()).await, ["ready"]);
     let teacher = json!({"room": "math", "role": "teacher"});
     assert_eq!(replays("head", teacher).await, ["recording", "ready"]);
 
