@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .message_attribute(".longspan.control.v1.SeenPublication", json)
         .message_attribute(".longspan.control.v1.RecorderReport", json)
         .message_attribute(".longspan.control.v1.Decision", json)
+        .message_attribute(".longspan.control.v1.ScheduledClass", json)
         .compile_protos(
             &["proto/control.proto", "proto/enrolment.proto"],
             &["proto"],

@@ -12,6 +12,8 @@ use serde_json::json;
 pub struct Grant<'a> {
     /// Name of the room.
     pub room: &'a str,
+    /// ID of the only class that it enters.
+    pub class: Option<&'a str>,
     /// Identity of the user. A publisher with the same identity takes over the stream.
     pub identity: &'a str,
     /// Display name of the user.
@@ -70,6 +72,9 @@ pub fn sign(id: &str, secret: &str, grant: &Grant<'_>) -> Outcome<String> {
     }
     if grant.admin {
         claims["video"]["roomAdmin"] = true.into();
+    }
+    if let Some(class) = grant.class {
+        claims["video"]["class"] = class.into();
     }
     if let Some(name) = grant.name {
         claims["name"] = name.into();

@@ -11,12 +11,14 @@ from typing import TypeVar
 
 import jwt
 from longspan_api import AuthenticatedClient, models
+from longspan_api.api.bookings import create_booking
 from longspan_api.api.events import create_webhook, get_attendance, remove_webhook
 from longspan_api.api.participants import remove_participant
-from longspan_api.api.rooms import create_room, end_room
+from longspan_api.api.rooms import end_room
 from standardwebhooks import Webhook, WebhookVerificationError
 
-CLASS_SECONDS = 4 * 3600
+CLASS_SECONDS = 45 * 60
+LINK_SECONDS = 4 * 3600
 
 T = TypeVar("T")
 client = AuthenticatedClient(os.environ["LONGSPAN_CONTROLLER"], os.environ["LONGSPAN_APP_TOKEN"])
@@ -31,26 +33,27 @@ def checked(response: T | models.ErrorResponse | None) -> T:
     return response
 
 
-def link(room: str, identity: str, role: str) -> str:
-    """A user's link to the classroom. Signing needs no call to Longspan."""
+def link(booking: models.Booking, identity: str, role: str) -> str:
+    """A user's link to one class. Signing needs no call to Longspan."""
     now = time.time()
     claims = {
         "sub": identity,
         "name": identity.title(),
         "iat": now,  # A removal refuses the tokens that were issued before it.
-        "exp": now + CLASS_SECONDS,
-        "video": {"room": room, "role": role},
+        "exp": booking.starts_ms / 1000 + LINK_SECONDS,
+        "video": {"room": booking.room, "class": booking.id, "role": role},
     }
     header = {"kid": os.environ["LONGSPAN_KEY"]}
     token = jwt.encode(claims, os.environ["LONGSPAN_KEY_SECRET"], "HS256", header)
-    return f"{os.environ['LONGSPAN_EDGE']}/classroom/{room}?token={token}"
+    return f"{os.environ['LONGSPAN_EDGE']}/classroom/{booking.room}?token={token}"
 
 
 def start(room: str, teacher: str, students: list[str]) -> None:
-    settings = models.CreateRoomRequest(room=room, max_participants=30, end_when_empty_s=600)
-    checked(create_room.sync(client=client, body=settings))
+    """Books a class that starts now. Add `starts_ms` for a later one."""
+    request = models.CreateBookingRequest(room=room, duration_s=CLASS_SECONDS, title=room.title())
+    booking = checked(create_booking.sync(client=client, body=request))
     for identity in [teacher, *students]:
-        print(identity, link(room, identity, "teacher" if identity == teacher else "student"))
+        print(identity, link(booking, identity, "teacher" if identity == teacher else "student"))
 
 
 def remove(room: str, student: str) -> None:

@@ -31,6 +31,11 @@ pub enum Request {
     Stop(Stream, Duration),
     /// Close all sessions, and refuse new ones for this long.
     End(Duration),
+    /// Close all sessions, unless the class has ended meanwhile.
+    EndClass {
+        /// Names the class: the one that followed this end of the room.
+        after_ms: u64,
+    },
 }
 
 impl Request {
@@ -41,7 +46,7 @@ impl Request {
             | Request::Ban(it, _)
             | Request::Unban(it)
             | Request::Permit(it, ..) => Some(it),
-            Request::Stop(..) | Request::End(_) => None,
+            Request::Stop(..) | Request::End(_) | Request::EndClass { .. } => None,
         }
     }
 }
@@ -149,6 +154,10 @@ pub fn decide(
             decisions: Vec::new(),
         }),
         Request::End(time) => Change::End(after(time)),
+        Request::EndClass { after_ms } => {
+            details.class_after_ms = Some(after_ms);
+            Change::End(at_ms)
+        }
     };
     RoomAction {
         at_ms,

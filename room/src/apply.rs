@@ -8,6 +8,7 @@ use crate::{
     action::Details,
     decisions::{self, BAN, PERMISSIONS, REMOVAL, STOP, highest, in_force, value_of},
     restriction::{self, each},
+    schedule,
 };
 
 /// Applies an action. Returns `false` if it has no effect because its class is over. Bans and removals belong to the
@@ -130,15 +131,17 @@ fn stop(control: &mut RoomControl, new: &StoppedStream, action: &RoomAction, det
     control.stopped.insert(at, stopped);
 }
 
-/// The end of a room that is closed changes only for how long it is.
+/// The end of a room that is closed changes only for how long it is. A room with a further booking is not closed.
 fn end(control: &mut RoomControl, at_ms: u64, until_ms: u64) {
     end_class(control, at_ms);
+    let until_ms = control.schedule.first().map_or(until_ms, |_| at_ms);
     (control.closed_until_ms, control.decided_ms) = (until_ms, at_ms);
 }
 
 fn end_class(control: &mut RoomControl, at_ms: u64) {
     if control.closed_until_ms <= at_ms {
         control.ended_ms = at_ms;
+        schedule::end(control, at_ms);
     }
     for mut own in std::mem::take(&mut control.restrictions) {
         restriction::complete(&mut own, 0);

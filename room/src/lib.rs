@@ -9,6 +9,7 @@ mod apply;
 mod decisions;
 pub mod recording;
 pub mod restriction;
+pub mod schedule;
 #[cfg(test)]
 mod tests;
 

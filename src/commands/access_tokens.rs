@@ -33,6 +33,9 @@ pub struct Options {
     /// The room
     #[arg(long)]
     room: String,
+    /// The ID of the only class that the token enters; it can also replay that class
+    #[arg(long, value_name = "ID")]
+    class: Option<String>,
     /// The room's tenant [default: that of the key, or `default`]
     #[arg(long)]
     tenant: Option<String>,
@@ -63,6 +66,7 @@ pub fn run(options: &Options, context: &Context) -> Outcome {
     }
     let grant = token::Grant {
         room: &options.room,
+        class: options.class.as_deref(),
         identity: &options.identity,
         name: options.name.as_deref(),
         role: options.role,

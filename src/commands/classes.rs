@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use longspan_api::{ClassDetails, ClassRetention, ClassRetentionRequest, Classes, MissingRecords};
-use longspan_command::{Context, Outcome, Watch, fields, http::escape, output, table};
+use longspan_command::{Context, Kind, Outcome, Watch, fields, http::escape, output, table};
 
 use super::{
+    bookings,
     changes::{Audit, with_query},
     messages, pages, printable,
     recordings::{keep, keep_text},
@@ -16,6 +17,9 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
+    Create(bookings::Create),
+    Set(bookings::Set),
+    Cancel(bookings::Cancel),
     /// List classes by their start, the newest first
     Ls {
         /// List only this room's classes
@@ -23,18 +27,21 @@ pub enum Verb {
         /// List only this tenant's classes; with a room, its tenant
         #[arg(long)]
         tenant: Option<String>,
+        /// List the bookings that have not ended instead, the earliest first
+        #[arg(long)]
+        booked: bool,
         #[command(flatten)]
         period: Period,
         /// List at most this many, up to 1000
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: usize,
-        /// List only those that are older than this class
+        /// List only those that are older than this class, or continue a list of bookings
         #[arg(long, value_name = "ID")]
         after: Option<String>,
         #[command(flatten)]
         watch: Watch,
     },
-    /// Show a class with its usage and recordings
+    /// Show a class with its usage and recordings, or its booking if nobody has joined it
     Show {
         /// The ID, as listed by `longspan class ls`
         id: String,
@@ -76,9 +83,13 @@ pub enum Verb {
 pub async fn run(verb: Verb, context: &Context) -> Outcome {
     let api = context.api()?;
     match verb {
+        Verb::Create(options) => bookings::create(options, context).await,
+        Verb::Set(options) => bookings::set(options, context).await,
+        Verb::Cancel(options) => bookings::cancel(options, context).await,
         Verb::Ls {
             room,
             tenant,
+            booked,
             period,
             limit,
             after,
@@ -93,10 +104,20 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 ("limit", Some(&*limit)),
                 ("after", after.as_deref()),
             ];
+            if booked {
+                let path = with_query("/bookings", &query);
+                return printable::get(context, &path, watch, bookings::list).await;
+            }
             printable::get(context, &with_query("/classes", &query), watch, list).await
         }
         Verb::Show { id } => {
-            let json = api.get(&format!("/classes/{}", escape(&id))).await?;
+            let json = match api.get(&format!("/classes/{}", escape(&id))).await {
+                Err(missing) if missing.kind == Kind::NotFound => {
+                    let json = api.get(&bookings::path(&id)).await.map_err(|_| missing)?;
+                    return printable::show(context.format, json, bookings::show);
+                }
+                json => json?,
+            };
             let lists = ["missing_attendance", "missing_usage"];
             printable::show_whole(context.format, json, &lists, show)
         }
@@ -170,6 +191,7 @@ fn list(page: Classes) -> String {
         "ENDED" => class.ended_ms.map(output::utc_time),
         "PARTICIPANTS" => class.participants,
         "ATTENDANCE" => class.attendance,
+        "TITLE" => class.title,
     }
 }
 
@@ -206,6 +228,8 @@ fn show(
     fields! {
         "Class" => class.id,
         "Room" => format!("{}/{}", class.tenant, class.room),
+        "Title" => class.title,
+        "Metadata" => class.metadata,
         "Started" => output::utc_time(class.started_ms),
         "Ended" => class.ended_ms.map(output::utc_time),
         "End reason" => class.end_reason,

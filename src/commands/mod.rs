@@ -5,6 +5,7 @@ mod api_tokens;
 mod audit;
 mod auth_webhooks;
 mod backbone_version;
+mod bookings;
 mod capacity;
 mod cdn;
 mod changes;
@@ -112,7 +113,7 @@ enum Verb {
     /// Create, inspect, end and remove rooms
     #[command(subcommand)]
     Room(rooms::Verb),
-    /// List past and running classes with their attendance, and set how long they are kept
+    /// Book classes, list them with their attendance, and set how long they are kept
     #[command(subcommand)]
     Class(classes::Verb),
     /// List, remove, ban, mute and erase participants

@@ -1,9 +1,6 @@
 //! `longspan room create` and `longspan room end`.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use longspan_api::{CreateRoomRequest, EndRequest, Room};
@@ -19,7 +16,7 @@ use super::{
 /// Create a room with settings, or reopen one that has ended
 ///
 /// Rooms also open when somebody joins. For an open room, this replaces the metadata, the participant limit,
-/// the start time, the expected size, the home, --end-when-empty, --p2p and --transcoding.
+/// the home, --end-when-empty, --p2p and --transcoding. It cancels no booking.
 #[derive(Debug, Args)]
 pub struct Create {
     #[command(flatten)]
@@ -33,13 +30,13 @@ pub struct Create {
     /// End the room when it has been empty for this time, such as 5m
     #[arg(long, value_name = "TIME", value_parser = output::duration)]
     end_when_empty: Option<Duration>,
-    /// Admit only room administrators before this time, such as 2027-03-01T08:00+08:00 (default zone: UTC) or 15m from now
+    /// Book its next class, or move the one that this option has booked, to a time such as 2027-03-01T08:00+08:00 (default zone: UTC) or 15m from now
     #[arg(long, value_name = "TIME", value_parser = start_time)]
     starts: Option<u64>,
     /// Plan capacity for this many participants: in its home region, or in the named one; repeated values add up [default: 30]
     #[arg(long, value_name = "[REGION=]N", requires = "starts", value_parser = expected)]
     expect: Vec<(String, u32)>,
-    /// Plan capacity for this time from the start [default: 1h]
+    /// The length of that class [default: it ends like a class that nobody has booked]
     #[arg(long, value_name = "TIME", requires = "starts", value_parser = output::duration)]
     duration: Option<Duration>,
     /// Let viewers behind one public address share HLS segments; requires the mode broadcast
@@ -73,7 +70,7 @@ pub struct End {
 }
 
 /// The region is empty if none is named.
-fn expected(text: &str) -> Result<(String, u32), &'static str> {
+pub(super) fn expected(text: &str) -> Result<(String, u32), &'static str> {
     let (region, count) = text.split_once('=').unwrap_or(("", text));
     let count = count
         .trim()
@@ -83,14 +80,11 @@ fn expected(text: &str) -> Result<(String, u32), &'static str> {
 }
 
 pub async fn create(options: Create, context: &Context) -> Outcome {
-    let (mut by_region, is_planned) = (BTreeMap::<_, u32>::new(), !options.expect.is_empty());
-    for (region, count) in options.expect {
-        let sum = by_region.entry(region).or_default();
-        *sum = sum.saturating_add(count);
-    }
+    let is_planned = !options.expect.is_empty();
+    let (expected_participants, expected_by_region) = super::bookings::size(options.expect);
     let body = CreateRoomRequest {
-        expected_participants: by_region.remove(""),
-        expected_by_region: (!by_region.is_empty()).then_some(by_region),
+        expected_participants,
+        expected_by_region,
         expected_duration_s: seconds(options.duration),
         room: options.name.to_string(),
         tenant: options.name.tenant,
@@ -133,7 +127,7 @@ pub async fn end(options: End, context: &Context) -> Outcome {
 }
 
 /// Parses a start time as Unix ms.
-fn start_time(text: &str) -> Result<u64, String> {
+pub(super) fn start_time(text: &str) -> Result<u64, String> {
     let at = match output::duration(text) {
         Ok(ahead) => SystemTime::now().checked_add(ahead),
         Err(_) => date(text),

@@ -112,6 +112,7 @@ impl Ready {
             String::new()
         } else {
             let grant = token::Grant {
+                class: None,
                 room,
                 identity: "up",
                 name: None,

@@ -14,6 +14,12 @@ pub struct Class {
     pub tenant: String,
     /// The room.
     pub room: String,
+    /// The title of its booking. Absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    /// The metadata of its booking. Absent without any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<String>,
     /// When it started, Unix ms.
     pub started_ms: u64,
     /// When it ended, Unix ms. Null while it is running.

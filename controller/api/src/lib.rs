@@ -12,6 +12,7 @@
 mod string_enum;
 
 mod auth_webhooks;
+mod bookings;
 mod capacity;
 mod cdn;
 mod classes;
@@ -47,9 +48,9 @@ mod version;
 mod webhooks;
 
 pub use self::{
-    auth_webhooks::*, capacity::*, cdn::*, classes::*, credentials::*, database::*, decks::*,
-    diagnosis::*, discovery::*, erasures::*, error::*, events::*, groups::*, limits::*, links::*,
-    nodes::*, outages::*, overrides::*, page::*, params::*, policies::*, recordings::*,
+    auth_webhooks::*, bookings::*, capacity::*, cdn::*, classes::*, credentials::*, database::*,
+    decks::*, diagnosis::*, discovery::*, erasures::*, error::*, events::*, groups::*, limits::*,
+    links::*, nodes::*, outages::*, overrides::*, page::*, params::*, policies::*, recordings::*,
     residency::*, restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*,
     tenants::*, usage::*, version::*, webhooks::*,
 };

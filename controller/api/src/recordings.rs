@@ -28,6 +28,15 @@ pub struct Recording {
     pub tenant: String,
     /// Its room.
     pub room: String,
+    /// The ID of its class. Absent if that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<String>,
+    /// The title of its booked class. Absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class_title: Option<String>,
+    /// The metadata of its booked class. Absent without any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class_metadata: Option<String>,
     /// How far it is.
     pub state: RecordingState,
     /// Its beginning, Unix ms.

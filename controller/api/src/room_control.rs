@@ -22,7 +22,7 @@ pub struct CreateRoomRequest {
     pub max_participants: Option<u32>,
     /// End it when it has been empty for this many seconds after somebody was in it.
     pub end_when_empty_s: Option<f64>,
-    /// Admit only room administrators before this time, Unix ms. At most 366 days ahead.
+    /// Book its next class for this time, Unix ms, or move the one that this request has booked before. At most 366 days ahead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_ms: Option<u64>,
     /// The participants to plan capacity for: in its home region, or without one in all regions. Requires `starts_ms`.
@@ -31,7 +31,7 @@ pub struct CreateRoomRequest {
     /// Further participants, by region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_by_region: Option<BTreeMap<String, u32>>,
-    /// How long they stay, in seconds, at most a day. Default: 3,600.
+    /// The length of that class in seconds, at most a day. Without it, the class ends like one that nobody has booked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_duration_s: Option<f64>,
     /// Let viewers behind one public address share HLS segments. Requires the mode `broadcast`.
@@ -71,7 +71,7 @@ pub struct RoomSettings {
     pub max_participants: Option<u32>,
     /// It ends when it has been empty for this many seconds.
     pub end_when_empty_s: Option<f64>,
-    /// Its start time, before which it admits only room administrators, Unix ms.
+    /// The start of its present or next booked class, Unix ms.
     pub starts_ms: Option<u64>,
     /// Its expected size.
     #[serde(flatten)]

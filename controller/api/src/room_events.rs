@@ -75,6 +75,12 @@ pub struct RoomEventData {
     /// if a relay before 0.3.0 began the class.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
+    /// The title of its booked class. Absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class_title: Option<String>,
+    /// The metadata of its booked class. Absent without any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class_metadata: Option<String>,
     /// When it happened, Unix ms.
     pub at_ms: u64,
     /// The participant, or the stream's publisher.

@@ -16,7 +16,7 @@ use longspan_store::Author;
 
 use crate::{
     Error,
-    classes::{Classes, class_id},
+    classes::Classes,
     context::Context,
     erasures::Erasures,
     rooms::{Rooms, audit, tables::ACCEPTED_MS},
@@ -139,7 +139,7 @@ impl Actions {
                 Some(Change::End(until_ms)) => (
                     until_ms,
                     None,
-                    self.classes.running(room) > Some(class_id(room, at_ms)),
+                    (self.classes.running(room)).is_some_and(|it| it.started_ms > at_ms),
                 ),
                 _ => return Err(invalid("it has no ID, or is no moderation")),
             };

@@ -16,7 +16,10 @@ use metrics::{describe_gauge, gauge};
 use parking_lot::Mutex;
 use tokio::{task::spawn_blocking, time::sleep};
 
-use crate::{Error, context::Context, enrolment::resource::Token, recordings::Recordings};
+use crate::{
+    Error, bookings::booking::Booking, context::Context, enrolment::resource::Token,
+    recordings::Recordings, rooms::Rooms,
+};
 
 /// How long before a class its edges are needed, by default.
 pub const LEAD: Duration = Duration::from_secs(600);
@@ -32,6 +35,7 @@ pub struct Capacity {
     cx: Context,
     recordings: Recordings,
     tokens: longspan_store::Collection<Token>,
+    bookings: longspan_store::Collection<Booking>,
     /// By region, the capacity of its last ephemeral edge.
     sizes: Mutex<BTreeMap<String, u64>>,
     /// Held while failures are evaluated, which takes a core.
@@ -41,6 +45,7 @@ pub struct Capacity {
 impl Capacity {
     pub(crate) fn new(
         cx: &Context,
+        rooms: &Rooms,
         recordings: &Recordings,
         tokens: &longspan_store::Collection<Token>,
     ) -> Capacity {
@@ -48,6 +53,7 @@ impl Capacity {
             cx: cx.clone(),
             recordings: recordings.clone(),
             tokens: tokens.clone(),
+            bookings: rooms.tables.bookings.clone(),
             sizes: Mutex::default(),
             evaluating: Default::default(),
         }
@@ -180,8 +186,17 @@ impl Capacity {
             .into_iter()
             .map(|(_, token)| token.place);
         let countries = places.map(|place| (place.region, place.country)).collect();
+        let until_ms = unix_ms() + ahead_ms;
+        let booked = (self.bookings.read().await?.all())
+            .filter(|(_, it)| it.end.is_none() && it.starts_ms <= until_ms)
+            .map(|(_, it)| query::PlannedClass {
+                room: it.name(),
+                starts_ms: it.starts_ms,
+                expected: it.expected.clone(),
+            })
+            .collect();
         let look = move |state: &State| {
-            check_settled(state).map(|()| query::demand(state, countries, ahead_ms))
+            check_settled(state).map(|()| query::demand(state, countries, booked, ahead_ms))
         };
         self.cx.backbone.inspect(look).await?
     }

@@ -7,7 +7,7 @@
 //! * [`actions`]: records what edges have decided. [`routing`]: overrides, and the policies of rooms.
 //! * [`events`]: rooms' events and attendance; [`messages`]: the application's messages; [`webhooks`].
 //! * `preparation`: keeps the logs of classes that are still to come. `generations`: deletes those of past streams.
-//! * [`classes`]: each use of a room, with its attendance; [`database`]: where history goes.
+//! * [`bookings`]: the classes that are planned. [`classes`]: each use of a room, with its attendance; [`database`]: where history goes.
 //! * [`erasures`]: erases tenants, rooms and participants at all nodes.
 //! * [`jobs`]: assigns work to edges; [`recordings`], [`decks`], [`restreams`]: such work; [`stores`]: where it is kept.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
@@ -22,6 +22,7 @@ pub mod agents;
 pub mod api_tokens;
 pub mod auth_webhooks;
 pub mod backbone;
+pub mod bookings;
 pub mod capacity;
 pub mod cdns;
 pub mod classes;

@@ -212,7 +212,9 @@ impl Participants {
         for room in rooms {
             let control = room.control.unwrap_or_default();
             let limit = control.end_when_empty_ms.map(Duration::from_millis);
-            let Some(limit) = limit.filter(|_| !control.is_before_start(unix_ms())) else {
+            let Some(limit) =
+                limit.filter(|_| control.start_ms().max(control.booked_until_ms()) <= unix_ms())
+            else {
                 continue;
             };
             let name = room.name;

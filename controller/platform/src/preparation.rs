@@ -19,6 +19,8 @@ const HOLD_MS: u64 = 7 * 24 * 3_600_000;
 const RENEWAL: Duration = Duration::from_secs(20 * 60);
 /// How often the prepared rooms are looked at.
 const INTERVAL: Duration = Duration::from_secs(30);
+/// How often the rooms with users are looked at.
+const USE_CHECK: Duration = Duration::from_secs(1);
 /// Concurrent renewals.
 const RENEWALS: usize = 16;
 /// How long a request waits for a room's group, which may have to be created, and how often it looks.
@@ -67,6 +69,24 @@ impl RoomLogs {
                 }
                 held => return held,
             }
+        }
+    }
+
+    /// Prepares the rooms in which users work ahead of a booked class. Runs while this controller leads.
+    pub(crate) async fn hold_used(&self) {
+        loop {
+            sleep(USE_CHECK).await;
+            let mut due = (self.backbone.inspect(query::preparations).await).unwrap_or_default();
+            if let Ok(stored) = self.prepared.read().await {
+                due.retain(|(room, prepared)| stored.get(room).is_none_or(|it| **it != *prepared));
+            }
+            let prepared =
+                stream::iter(due).for_each_concurrent(RENEWALS, |(room, _)| async move {
+                    if let Err(why) = self.prepare(&room).await {
+                        tracing::debug!(%room, %why, "cannot keep the log of a booked class");
+                    }
+                });
+            prepared.await;
         }
     }
 

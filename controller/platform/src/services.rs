@@ -91,7 +91,7 @@ impl Services {
         let members = Members::new(&cx, &tenants, enrolment);
         let rooms = Rooms::new(&cx);
         let webhooks = Webhooks::new(&cx, &tenants, keys.secrets());
-        let classes = Classes::new(&cx, &tenants, &erasures);
+        let classes = Classes::new(&cx, &tenants, &erasures, &rooms);
         let stores = Stores::new(&cx, &board);
         let recordings = Recordings::new(
             &cx, &tenants, &erasures, &rooms, &webhooks, &classes, &stores,
@@ -102,7 +102,7 @@ impl Services {
             participants: Participants::new(&cx, &rooms),
             actions: Actions::new(&cx, &tenants, &erasures, &rooms, &classes),
             agents: Agents::new(&cx, keys.secrets()),
-            capacity: Capacity::new(&cx, &recordings, &members.tokens),
+            capacity: Capacity::new(&cx, &rooms, &recordings, &members.tokens),
             cdns: Cdns::new(&cx, &tenants),
             logs: RoomLogs::new(&cx, &rooms, &webhooks, &classes, &erasures),
             decks: recordings.decks.clone(),
@@ -166,6 +166,8 @@ impl Services {
                 self.watch_restores(),
                 self.report_limits(),
                 self.rooms.record_use(),
+                self.rooms.end_booked_classes(),
+                self.logs.hold_used(),
                 self.logs.hold_prepared(),
                 generations::delete_old(&self.cx),
                 self.participants.count(),

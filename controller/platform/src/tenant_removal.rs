@@ -6,7 +6,7 @@ use longspan_core::state::{State, controls::resource::Control, plan::Plan, query
 use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{Author, BULK, Resource, Revision};
 
-use crate::{Error, Services, context::Context, erasures::Scope, rooms::CLOSED_FOR};
+use crate::{Error, Services, context::Context, erasures::Scope};
 
 /// With `force` it ends the tenant's rooms, revokes its credentials and deletes its recordings; without, it must have
 /// none. The tenant itself is deleted last, so a removal that is interrupted can be repeated. The same
@@ -58,7 +58,7 @@ pub fn remove<'a>(
             unreached.extend(
                 services
                     .rooms
-                    .end(room, CLOSED_FOR, author)
+                    .end_for_removal(room, author)
                     .await?
                     .unreached,
             );

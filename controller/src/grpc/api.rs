@@ -144,7 +144,12 @@ impl Service {
             };
             if let Some(identity) = &request.attendee {
                 let attended = services.classes.attended(&services.logs, &room, identity);
-                rights.classes = Some(attended.await.map_err(refusal)?);
+                let mut times = attended.await.map_err(refusal)?;
+                if !request.class.is_empty() {
+                    let named = services.classes.time_of(&room, &request.class);
+                    times.extend(named.await.map_err(refusal)?);
+                }
+                rights.classes = Some(times);
             }
             let offer = || {
                 services

@@ -1,9 +1,9 @@
 //! Capacity planning.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use axum::Json;
-use longspan_api::{Capacity, CapacityQuery, CreateRoomRequest, Expected, Redundancy, SinglePoint};
+use longspan_api::{Capacity, CapacityQuery, Expected, Redundancy, SinglePoint};
 use longspan_platform::capacity::LEAD;
 
 use super::{
@@ -60,23 +60,18 @@ pub async fn get_redundancy(app: Call) -> Reply<Redundancy> {
     Ok(Json(all))
 }
 
-/// The expected size in a request, if it is valid.
-pub async fn expected(app: &Call, body: &CreateRoomRequest) -> Result<Expected, Failure> {
-    let duration = body
-        .expected_duration_s
-        .map(|s| seconds("expected_duration_s", s, Duration::from_secs(1), DAY));
+/// The expected size and the duration in a request, if they are valid. `field` is the name of the duration.
+pub async fn expected(
+    app: &Call,
+    (participants, by_region): (Option<u32>, Option<BTreeMap<String, u32>>),
+    (field, duration_s): (&str, Option<f64>),
+) -> Result<Expected, Failure> {
+    let duration = duration_s.map(|s| seconds(field, s, Duration::from_secs(1), DAY));
     let expected = Expected {
-        expected_participants: body.expected_participants,
-        expected_by_region: body.expected_by_region.clone().unwrap_or_default(),
+        expected_participants: participants,
+        expected_by_region: by_region.unwrap_or_default(),
         expected_duration_s: duration.transpose()?.map(|time| time.as_secs() as u32),
     };
-    if expected == Expected::default() {
-        return Ok(expected);
-    } else if body.starts_ms.is_none() {
-        return Err(Failure::bad(
-            "an expected size or duration requires starts_ms",
-        ));
-    }
     for count in expected
         .expected_by_region
         .values()

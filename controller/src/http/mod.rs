@@ -7,6 +7,7 @@ mod audit;
 mod auth;
 mod auth_webhooks;
 mod author;
+mod bookings;
 mod capacity;
 mod cdns;
 mod classes;
@@ -282,6 +283,13 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             rooms::get_policy => READ_TENANT,
             rooms::set_policy => OPERATE_TENANT,
             residency::audit_residency => READ,
+        ]),
+        ("bookings", all![
+            bookings::list_bookings => READ_TENANT,
+            bookings::create_booking => OPERATE_TENANT,
+            bookings::get_booking => READ_TENANT,
+            bookings::change_booking => OPERATE_TENANT,
+            bookings::cancel_booking => OPERATE_TENANT,
         ]),
         ("participants", all![
             room_control::list_participants => READ_ROOM,

@@ -39,7 +39,7 @@ const MAX_EMPTY: Duration = Duration::from_secs(3_000);
 /// Create a room
 ///
 /// Rooms also open by themselves when somebody joins. Creating one gives it settings, or reopens it after its end.
-/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s`, `starts_ms`, the expected size, `home`, `p2p` and `transcoding`.
+/// For an open room it replaces `metadata`, `max_participants`, `end_when_empty_s`, `home`, `p2p` and `transcoding`. It cancels no booking.
 #[utoipa::path(post, path = "/rooms", request_body = CreateRoomRequest, responses((status = OK, body = Room)))]
 pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Reply<Room> {
     let room = app.room(&body.room, body.tenant.as_deref())?;
@@ -52,13 +52,15 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
     let empty = body
         .end_when_empty_s
         .map(|s| seconds("end_when_empty_s", s, SECOND, MAX_EMPTY));
+    let size = (body.expected_participants, body.expected_by_region);
+    let duration = ("expected_duration_s", body.expected_duration_s);
     let mut settings = Settings {
         inherits: false,
-        expected: super::capacity::expected(&app, &body).await?,
+        expected: super::capacity::expected(&app, size, duration).await?,
         metadata: body.metadata,
         max_participants: limit.transpose()?,
         end_when_empty: empty.transpose()?,
-        starts_ms: body.starts_ms,
+        next_class: None,
         p2p: body.p2p,
         home: body.home.as_deref().map(parsed).transpose()?,
         transcoding: body.transcoding.filter(|it| *it != Transcoding::OnDemand),
@@ -70,6 +72,11 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
     }
     if let Some(starts_ms) = body.starts_ms {
         check_start(starts_ms)?;
+        settings.next_class = Some((starts_ms, app.services()?.present_class(&room).await?));
+    } else if settings.expected != Default::default() {
+        return Err(Failure::bad(
+            "an expected size or duration requires starts_ms",
+        ));
     }
     if body.p2p {
         let mode = body.policy.as_ref().and_then(|it| it.mode.as_ref());
@@ -127,7 +134,7 @@ pub async fn create_room(app: Call, Body(body): Body<CreateRoomRequest>) -> Repl
 }
 
 /// A start time in the past is accepted, so that a request can be repeated.
-fn check_start(starts_ms: u64) -> Result<(), Failure> {
+pub(super) fn check_start(starts_ms: u64) -> Result<(), Failure> {
     if !(EARLIEST_START_MS..=unix_ms() + YEAR.as_millis() as u64).contains(&starts_ms) {
         return Err(Failure::bad(format!(
             "starts_ms is {starts_ms} ({}); expected Unix milliseconds, at most 366 days ahead",

@@ -115,6 +115,7 @@ fn script() -> Vec<(&'static str, Value)> {
         ("/recording-stores", store, "/recording-stores/s3/remove", json!({})),
         ("/recording-policies", north(json!({"keep_s": 3600})), "/recording-policies", north(json!({"reset": true}))),
         ("/restreams", north(json!({"room": "math", "stream": "teacher", "url": "rtmp://127.0.0.1:1/live", "key": "k", "permanent": true})), "/restreams/$/remove", json!({})),
+        ("/bookings", north(json!({"room": "law", "starts_ms": longspan_clock::unix_ms() + 86_400_000})), "/bookings/$/cancel", json!({})),
         ("/rooms/math/participants/bob/ban?tenant=north", json!({"ttl_s": 3600}), "/rooms/math/participants/bob/unban?tenant=north", json!({})),
     ];
     let mut script = vec![
@@ -131,6 +132,8 @@ fn script() -> Vec<(&'static str, Value)> {
         script.extend([(create, body.clone()), (remove, removal), (create, body)]);
         if create == "/webhooks" {
             script.push(("/webhooks/$/undelivered/redeliver", json!({})));
+        } else if create == "/bookings" {
+            script.push(("/bookings/$", json!({"title": "Contracts"})));
         }
     }
     script.extend([

@@ -166,6 +166,8 @@ pub struct Access {
     pub grants: Grants,
     /// Which recordings it gets, if it may replay.
     pub replays: Replays,
+    /// The ID of the only class that it may enter. It may also replay that.
+    pub class: Option<String>,
     /// Whether presence leaves this user out.
     pub hidden: bool,
     /// When the token expires, in seconds since the Unix epoch; never for the anonymous identity.
@@ -189,6 +191,7 @@ impl Access {
             role: None,
             grants: Grants::Nothing,
             replays: Replays::default(),
+            class: None,
             hidden: false,
             expires,
             signer: None,
@@ -257,6 +260,7 @@ struct Claims {
 #[serde(rename_all = "camelCase", default)]
 struct VideoGrants {
     room: Option<String>,
+    class: Option<String>,
     role: serde_json::Value,
     room_join: Option<bool>,
     can_publish: Option<bool>,
@@ -453,6 +457,7 @@ impl Auth {
                 all: video.can_replay.unwrap_or(is_admin),
                 live: may_join && video.can_subscribe != Some(false),
             },
+            class: video.class.clone(),
             hidden: claims.video.hidden == Some(true),
             expires: Some(expires),
             signer: Some(signer),

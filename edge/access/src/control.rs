@@ -102,6 +102,24 @@ pub fn check_identity(control: &RoomControl, access: &Access, now_ms: u64) -> Re
     Ok(())
 }
 
+/// Whether the user's class has started. An administrator may enter the next class early, to prepare it.
+fn check_class(control: &RoomControl, access: &Access, now_ms: u64) -> Result<(), Denied> {
+    let (mut starts_ms, mut is_first) = (control.starts_ms, true);
+    if let Some(id) = &access.class {
+        let at = control.schedule.iter().position(|it| it.id == *id);
+        let at = at.ok_or(Denied::UnscheduledClass)?;
+        (starts_ms, is_first) = (control.schedule[at].starts_ms, at == 0);
+    }
+    if is_first && (access.is_admin || starts_ms <= now_ms) {
+        Ok(())
+    } else if starts_ms <= now_ms {
+        Err(Denied::PreviousClassRunning)
+    } else {
+        let seconds = (starts_ms - now_ms).div_ceil(1_000);
+        Err(Denied::NotStarted { starts_ms, seconds })
+    }
+}
+
 /// Whether the user may have a session now, which publishes `published` if that is given.
 pub fn check(
     control: &RoomControl,
@@ -113,12 +131,7 @@ pub fn check(
         return Err(Denied::RoomEnded);
     }
     check_identity(control, access, now_ms)?;
-    if now_ms < control.starts_ms && !access.is_admin {
-        return Err(Denied::NotStarted {
-            starts_ms: control.starts_ms,
-            seconds: (control.starts_ms - now_ms).div_ceil(1_000),
-        });
-    }
+    check_class(control, access, now_ms)?;
     let Some(stream) = published else {
         return Ok(());
     };
@@ -145,7 +158,7 @@ pub fn check(
 #[cfg(test)]
 mod tests {
     use longspan_proto::{
-        control::{Permissions, Restriction, StoppedStream},
+        control::{Permissions, Restriction, ScheduledClass, StoppedStream},
         ids::{RoomName, Tenant},
     };
 
@@ -206,6 +219,36 @@ mod tests {
         assert_eq!(check(&control, &anna, None, 60_000), Ok(()));
         anna.is_admin = true;
         assert_eq!(check(&control, &anna, None, 0), Ok(()));
+    }
+
+    #[test]
+    fn a_token_that_names_a_class_enters_no_other() {
+        let class = |id: &str, starts_ms| ScheduledClass {
+            id: id.into(),
+            starts_ms,
+            ..ScheduledClass::default()
+        };
+        let control = RoomControl {
+            starts_ms: 1_000,
+            schedule: vec![class("first", 1_000), class("second", 5_000)],
+            ..RoomControl::default()
+        };
+        let early = |starts_ms, seconds| Err(Denied::NotStarted { starts_ms, seconds });
+        for (class, is_admin, now_ms, expected) in [
+            ("first", false, 0, early(1_000, 1)),
+            ("first", true, 0, Ok(())),
+            ("first", false, 9_000, Ok(())),
+            ("second", true, 2_000, early(5_000, 3)),
+            ("second", false, 5_000, Err(Denied::PreviousClassRunning)),
+            ("yesterday", true, 2_000, Err(Denied::UnscheduledClass)),
+        ] {
+            let access = Access {
+                class: Some(class.into()),
+                is_admin,
+                ..student("anna", 0)
+            };
+            assert_eq!(check(&control, &access, None, now_ms), expected, "{class}");
+        }
     }
 
     #[test]

@@ -155,6 +155,9 @@ impl Rooms {
             .check(&self.verifier, || auth_request(&permit, credential.address))
             .await?;
         if attends {
+            if permit.marks.is_none() {
+                self.check_schedule(&permit).await?;
+            }
             self.check_name(&permit).await?;
             self.check_control(&mut permit, true)?;
         }
@@ -219,6 +222,7 @@ impl Rooms {
             .map(|content| &*content.secret)
             .or(credential.secret);
         let (auth, needs_control) = (&self.verifier.auth, action.needs_control());
+        let enters = action.attends() || matches!(action, Action::List(_));
         let always_expires = matches!(action, Action::Join(_) | Action::Share(..));
         let meet = match &action {
             Action::Meet(_, meet) => Some(meet.clone()),
@@ -282,6 +286,9 @@ impl Rooms {
         if let Some(meet) = meet {
             permit.meet = meet;
             refresh(&mut permit).await?;
+        }
+        if enters {
+            self.check_schedule(&permit).await?;
         }
         self.check_control(&mut permit, false)?;
         Ok(permit)

@@ -23,6 +23,7 @@ mod protocol;
 mod room;
 mod rooms;
 pub mod roster;
+mod schedule;
 pub mod sessions;
 mod standing;
 pub mod steering;

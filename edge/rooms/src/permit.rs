@@ -213,7 +213,11 @@ impl Permit {
             if let Some(control) = current.as_ref().and_then(|it| it.control.as_ref()) {
                 let marks = Marks::new(control, &self.access.identity, self.published(), unix_ms());
                 let checked = control::check(control, &self.access, self.published(), unix_ms());
-                if let Err(denied) = checked.and(began.get_or_insert(marks).check(marks)) {
+                let unchanged = began.get_or_insert(marks).check(marks);
+                // The end of its class is the reason, although the next one has not started.
+                if unchanged == Err(Denied::RoomEnded) {
+                    return unchanged.err();
+                } else if let Err(denied) = checked.and(unchanged) {
                     return Some(denied);
                 }
             }

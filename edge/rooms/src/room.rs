@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use crate::roster::Roster;
+use crate::roster::{EarlyChanges, Roster};
 
 /// A stream that the controllers omit stays available while its frames arrive, with pauses up to this long. Video that
 /// stands still is repeated more often.
@@ -55,6 +55,9 @@ pub struct Room {
     pub(crate) roster: Mutex<Roster>,
     /// Held from reading the room's counts or its state until they are reported or changed.
     pub(crate) turn: Mutex<()>,
+    pub(crate) early_changes: Mutex<EarlyChanges>,
+    /// Held while this edge ends a class whose time is up.
+    pub(crate) ending: tokio::sync::Mutex<()>,
     pub(crate) is_large: AtomicBool,
     /// Counts changes of the paths on which its streams arrive.
     changes: watch::Sender<u64>,
@@ -140,6 +143,8 @@ impl Room {
             bps: AtomicU64::new(0),
             roster: Mutex::default(),
             turn: Mutex::default(),
+            early_changes: Mutex::default(),
+            ending: Default::default(),
             is_large: AtomicBool::new(false),
             changes: watch::Sender::new(0),
             arrivals: Mutex::default(),

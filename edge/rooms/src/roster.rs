@@ -3,6 +3,7 @@
 //! Everything that names or counts users is a view of it: events and attendance ([`Change`]), the operator API and
 //! quotas (all participants), presence and LiveKit's list ([members](Roster::members)).
 
+mod early;
 mod standing;
 
 use std::{
@@ -20,6 +21,7 @@ use longspan_proto::{
     user_token::Role,
 };
 
+pub(crate) use self::early::EarlyChanges;
 pub use self::standing::{Standing, Target};
 
 /// A participant or member stays for this long after its last session, in ms, so that a reconnect is no leave and join.
@@ -93,8 +95,10 @@ pub struct Roster {
     elsewhere: Elsewhere,
     /// Participants that are here and elsewhere.
     in_both: u32,
-    /// The ranks of those who have left, by [`hash`].
-    former: HashMap<u64, Role>,
+    /// The ranks of those who have left, and when they joined, by [`hash`].
+    former: HashMap<u64, (Option<Role>, u64)>,
+    /// When somebody who has left was last here.
+    pub(crate) left_ms: u64,
     last_session: u64,
 }
 
@@ -280,10 +284,14 @@ impl Roster {
                 }
             };
             standing.has_teacher |= it.rank == Some(Role::Teacher);
-            standing.add_rank(it.rank.filter(|_| is_meant));
+            if is_meant {
+                standing.add_visit(it.rank, it.joined_ms);
+            }
         }
-        if let (Target::Identity(identity), None) = (target, standing.rank()) {
-            standing.add_rank(self.former.get(&hash(identity)).copied());
+        if let (Target::Identity(identity), None) = (target, standing.rank())
+            && let Some((rank, joined_ms)) = self.former.get(&hash(identity))
+        {
+            standing.add_visit(*rank, *joined_ms);
         }
         standing
     }
@@ -419,12 +427,13 @@ impl Roster {
                 let teachers = self
                     .former
                     .drain()
-                    .filter(|(_, rank)| *rank == Role::Teacher);
+                    .filter(|(_, (rank, _))| *rank == Some(Role::Teacher));
                 self.former = teachers.take(MAX_FORMER / 2).collect();
             }
-            self.former
-                .extend(participant.rank.map(|rank| (hash(identity), rank)));
+            self.left_ms = self.left_ms.max(participant.seen_ms);
             if !participant.is_guest {
+                let (rank, joined_ms) = self.former.entry(hash(identity)).or_default();
+                (*rank, *joined_ms) = (participant.rank.or(*rank), participant.joined_ms);
                 notify(left);
             }
         }

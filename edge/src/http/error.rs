@@ -147,6 +147,8 @@ impl From<Denied> for ApiError {
             | Denied::KeyInvalid(_) => StatusCode::UNAUTHORIZED,
             Denied::RoomEnded
             | Denied::NotStarted { .. }
+            | Denied::PreviousClassRunning
+            | Denied::UnscheduledClass
             | Denied::Removed
             | Denied::Banned { .. }
             | Denied::Muted

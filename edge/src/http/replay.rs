@@ -134,6 +134,7 @@ pub(super) async fn list(
         avoids_cdn: caller.parameter("cdn").as_deref() == Some("0"),
         attendee: (!permit.access.replays.all).then(|| permit.access.identity.clone()),
         only_ended: !permit.access.replays.live,
+        class: permit.access.class.clone().unwrap_or_default(),
         ..FindRecordingsRequest::default()
     };
     let found = controller::find_recordings(&streams.node, request).await;

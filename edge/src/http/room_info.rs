@@ -33,6 +33,11 @@ pub(super) struct RoomInfo {
     members: u32,
     /// The metadata with which the room was created; empty without any.
     metadata: String,
+    /// The booked class that is running or comes next; null without one.
+    #[schema(required)]
+    class: Option<ClassInfo>,
+    /// The next booked class waits for this one to end.
+    next_class_is_due: bool,
     /// The ID of the recording in progress; null while the room is not recorded.
     #[schema(required)]
     recording: Option<String>,
@@ -44,6 +49,20 @@ pub(super) struct RoomInfo {
     p2p: bool,
     /// Whether an audience that joins now should use WebRTC. False if this edge has none, or no CPU time for it.
     prefers_webrtc: bool,
+}
+
+/// A booked class.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct ClassInfo {
+    /// Its ID.
+    id: String,
+    /// Its title; empty without one.
+    title: String,
+    /// Its booked start, Unix ms.
+    starts_ms: u64,
+    /// Its booked end, Unix ms; null if it has no duration.
+    #[schema(required)]
+    ends_ms: Option<u64>,
 }
 
 /// A published stream.
@@ -126,6 +145,8 @@ impl RoomInfo {
         let streams = room.streams(state).into_iter();
         let streams = streams.map(|(stream, origin)| StreamInfo::new(shared, room, stream, origin));
         let streams = join_all(streams).await;
+        let classes = state.control.as_ref().map_or(&[][..], |it| &it.schedule);
+        let booked = classes.first().filter(|it| !it.id.is_empty());
         RoomInfo {
             room: room.name().room.to_string(),
             tenant: room.name().tenant.to_string(),
@@ -135,6 +156,16 @@ impl RoomInfo {
             viewers: room.viewers(),
             members: room.members(),
             metadata: room.metadata(),
+            class: booked.map(|it| ClassInfo {
+                id: it.id.clone(),
+                title: it.title.clone(),
+                starts_ms: it.starts_ms,
+                ends_ms: Some(it.ends_ms).filter(|ms| *ms > 0),
+            }),
+            next_class_is_due: longspan_room::schedule::is_next_due(
+                classes,
+                longspan_clock::unix_ms(),
+            ),
             cdn: shared.rooms.sends_to_cdn(room),
             recording: (state.control.as_ref().map(|it| it.recording.clone()))
                 .filter(|it| !it.is_empty()),

@@ -34,7 +34,7 @@ impl World {
         let Some(c) = self.leading() else { return };
         let (tables, now_ms) = (self.tables(), self.control_time().unix_ms);
         self.log(format_args!("{room} is created"));
-        self.transact(|tx| tables.create(tx, &room, now_ms, |_| ()))
+        self.transact(|tx| tables.create(tx, &room, now_ms, |_, _| Ok(())))
             .expect("few rooms");
         self.send_changes(c);
         self.records.created.insert(room, self.now);

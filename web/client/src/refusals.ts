@@ -37,6 +37,7 @@ export function startTime(error: Refusal): number | null {
 /** The pause after a temporary refusal. It follows the edge's clock, not the user's. `chance` is random in 0..1. */
 export function refusalPause(refusal: Refusal, chance: number): number {
   const start = startOf(refusal);
-  if (!start) return FULL_PAUSE_MS * (1 + chance / 2);
+  // Without a start, it waits for the previous class to end.
+  if (!start) return isEarly(refusal.code) ? START_SPREAD_MS * (1 + chance) : FULL_PAUSE_MS * (1 + chance / 2);
   return Math.min(Number(start[2]) * 1_000, EARLY_PAUSE_MS) + chance * START_SPREAD_MS;
 }

@@ -18,6 +18,9 @@ export interface StreamInfo {
 }
 export interface RoomInfo {
   room: string; edge: string; region: string; streams: StreamInfo[]; members: number;
+  /** The booked class that is running or comes next. An edge of the previous release omits both. */
+  class?: { id: string; title: string } | null;
+  next_class_is_due?: boolean;
   /** The ID of the recording in progress. */
   recording: string | null;
   /** No edge is known to record it now. */

@@ -11,6 +11,7 @@ import { setControl } from "../shared/focus";
 import { chooseLanguage } from "../shared/texts";
 import * as tokens from "../shared/token";
 import { addressOf } from "./address";
+import { alertHere } from "./alert";
 import * as api from "./api";
 import { canShare } from "../../client/src/media/p2p";
 import { audienceTransport, LARGE_CLASS } from "./audience";
@@ -197,6 +198,7 @@ function follow(): void {
 
 function setRoom(update: api.RoomInfo): void {
   if (room?.recording !== update.recording || room?.recording_interrupted !== update.recording_interrupted) lesson.update();
+  if (update.next_class_is_due && !room?.next_class_is_due && lesson.isTeacher) alertHere()(t("nextClassIsDue"));
   cdn = (room?.room !== update.room || cdn) && update.cdn;
   // The controller's page shows the age of frames, which WebRTC does not carry.
   if (room?.room !== update.room || room.edge !== update.edge) prefersWebrtc = update.prefers_webrtc === true && !onController;
@@ -259,7 +261,9 @@ function show(): void {
     streams, ...codecLimits(known?.streams ?? [], via), group, stage: speakers, programme: ui.stream.value || null, isHere, me: replay ? [] : lesson.names, nameOf,
     isPublishing: studio.isLive, audience, isMultiplexed: order.every((url) => url.startsWith("https:")),
   });
-  document.title = ui.room.value ? `${titleIn(api.userToken ?? "", ui.room.value)} · Longspan` : "Longspan";
+  const title = (!replay && known?.class?.title) || titleIn(api.userToken ?? "", ui.room.value);
+  document.title = ui.room.value ? `${title} · Longspan` : "Longspan";
+  if (!onController && ui.room.value && byId("room-name").textContent !== title) byId("room-name").textContent = title;
   if (order.length > 0) studio.use(order);
   else if (!replay) return;
   stage.emptyText = !replay && own.quality === "lost" ? "reconnecting" : (replay ? replay.phase === "loading" : !known) ? "loading" : group > 0 ? "quietGroup" : lesson.isTeacher ? "begin" : "nothing";

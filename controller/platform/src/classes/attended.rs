@@ -19,6 +19,17 @@ const UNSTORED: usize = 16;
 const JOURNAL_MS: u64 = 48 * 3_600_000;
 
 impl Classes {
+    /// The time of a class of this room; none if it has not begun.
+    pub async fn time_of(&self, room: &RoomName, id: &str) -> Result<Option<Range<u64>>, Error> {
+        let class = match self.find(id, Some(&room.tenant)).await {
+            Ok(class) if class.room == room.room => class,
+            Ok(_) | Err(Error::NotFound(_)) => return Ok(None),
+            Err(why) => return Err(why),
+        };
+        let ended_ms = class.end.as_ref().map_or(u64::MAX, |end| end.at_ms);
+        Ok(Some(class.started_ms..ended_ms))
+    }
+
     /// The times of a room's classes that an identity has attended.
     pub async fn attended(
         &self,

@@ -10,7 +10,7 @@ use longspan_store::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::secrets::hashed;
+use crate::{bookings::booking::Label, secrets::hashed};
 
 /// What the IDs of classes begin with.
 pub const PREFIX: &str = "cls-";
@@ -50,6 +50,9 @@ pub struct Class {
     pub first_seq: u64,
     /// Its room's residency has kept its attendance out of history.
     pub is_confined: bool,
+    /// Its booking, whose ID is shown in place of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub booking: Option<Label>,
     /// None while it is running.
     pub end: Option<End>,
 }
@@ -127,9 +130,17 @@ impl Class {
         }
     }
 
-    /// Its ID.
+    /// The ID under which it is stored.
     pub fn id(&self) -> String {
         class_id(&self.name(), self.started_ms)
+    }
+
+    /// What users know it by.
+    pub(crate) fn label(&self) -> Label {
+        self.booking.clone().unwrap_or_else(|| Label {
+            id: self.id(),
+            ..Label::default()
+        })
     }
 
     /// Its start, corrected by late events.
@@ -139,10 +150,19 @@ impl Class {
     }
 
     pub(super) fn view(&self, retention: &Retention) -> api::Class {
-        let (id, end) = (self.id(), self.end.as_ref());
+        let (
+            Label {
+                id,
+                title,
+                metadata,
+            },
+            end,
+        ) = (self.label(), self.end.as_ref());
         api::Class {
-            expires_ms: retention.expiry(&self.columns(&id)),
+            expires_ms: retention.expiry(&self.columns(&self.id())),
             id,
+            title,
+            metadata,
             tenant: self.tenant.to_string(),
             room: self.room.to_string(),
             started_ms: self.began_ms(),
@@ -182,6 +202,7 @@ impl Historic for Class {
             room: self.room.to_string(),
             from_ms: self.started_ms,
             to_ms: self.end.as_ref().map_or(u64::MAX, |end| end.at_ms),
+            label: (self.booking.as_ref()).map_or_else(String::new, |it| it.id.clone()),
             ..Columns::default()
         }
     }

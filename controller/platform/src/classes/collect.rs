@@ -183,6 +183,7 @@ impl Classes {
                 started_ms: register.class_ms,
                 first_seq: register.first_seq,
                 is_confined: is_confined || known.is_some_and(|class| class.is_confined),
+                booking: self.booking_of(room, register.class_ms).await?,
                 end: None,
             };
             self.store(logs, class, register).await?;
@@ -303,7 +304,7 @@ impl Classes {
             let activity = query::room_activity(state, &name);
             activity.has_sessions || activity.is_uncertain
         };
-        let is_newest = self.running(&room).as_ref() == Some(&id);
+        let is_newest = self.running(&room).is_some_and(|it| it.id() == id);
         if class.end.is_some() || (is_newest && self.cx.backbone.inspect(is_used).await?) {
             return Ok(());
         }

@@ -17,7 +17,8 @@ mod visits;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, Page};
-use longspan_proto::ids::Tenant;
+use longspan_clock::unix_ms;
+use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::{
     Author, Collection, Resource,
     archive::{Query, Retention, Shelf, time_id},
@@ -28,7 +29,14 @@ use tokio::time::sleep;
 pub(crate) use self::class::class_id;
 use self::class::{Attendance, Class, LIVE, PREFIX, Visitor};
 pub(crate) use self::collect::CURSOR;
-use crate::{Error, context::Context, erasures::Erasures, tenants::Tenants};
+use crate::{
+    Error,
+    bookings::booking::{self, Booking, Label},
+    context::Context,
+    erasures::Erasures,
+    rooms::Rooms,
+    tenants::Tenants,
+};
 
 /// How long classes are kept by default, in ms: a school year and the holidays after it.
 const KEEP_MS: u64 = 400 * 24 * 3_600_000;
@@ -60,10 +68,16 @@ pub struct Classes {
     all: Shelf<Class>,
     attendance: Shelf<Attendance>,
     keep: Collection<Keep>,
+    bookings: Collection<Booking>,
 }
 
 impl Classes {
-    pub(crate) fn new(cx: &Context, tenants: &Tenants, erasures: &Erasures) -> Classes {
+    pub(crate) fn new(
+        cx: &Context,
+        tenants: &Tenants,
+        erasures: &Erasures,
+        rooms: &Rooms,
+    ) -> Classes {
         Classes {
             cx: cx.clone(),
             tenants: tenants.clone(),
@@ -71,6 +85,7 @@ impl Classes {
             all: cx.archive.shelf(),
             attendance: cx.archive.shelf(),
             keep: cx.leader.collection(),
+            bookings: rooms.tables.bookings.clone(),
         }
     }
 
@@ -84,9 +99,17 @@ impl Classes {
     ) -> Result<api::Classes, Error> {
         let [first, below] =
             [from_ms, to_ms].map(|at_ms| at_ms.map(|at_ms| time_id(PREFIX, at_ms)));
+        let after = match after {
+            Some(id) => Some(
+                self.booked(id, &scope.tenant)
+                    .await?
+                    .map_or(id.into(), |it| it.id()),
+            ),
+            None => None,
+        };
         let query = Query {
             first: first.unwrap_or_default(),
-            ..scope.below(below.as_deref()).below(after)
+            ..scope.below(below.as_deref()).below(after.as_deref())
         };
         let found = self.all.list(query, limit + 1, |_| true).await?;
         let Page { items, next } = Page::new(found, limit, false, |(id, _)| id.clone());
@@ -146,22 +169,85 @@ impl Classes {
 
     /// A class of this tenant, or of any.
     async fn find(&self, id: &str, tenant: Option<&Tenant>) -> Result<Arc<Class>, Error> {
-        let found = self
-            .all
-            .find(id, tenant.map_or("", |tenant| tenant))
-            .await?;
+        let tenant = tenant.map_or("", |tenant| tenant);
+        let found = match self.all.find(id, tenant).await {
+            Ok(Some(class)) => Some(class),
+            // A booked class that is in the store needs no database.
+            other => match self.booked(id, tenant).await? {
+                None => other?,
+                booked => booked,
+            },
+        };
         found.ok_or_else(|| Error::NotFound(format!("class {}", id.escape_debug())))
     }
 
-    /// The ID of the class that is running in a room, as far as that is known yet.
-    pub(crate) fn running(&self, room: &longspan_proto::ids::RoomName) -> Option<String> {
+    /// The class of the booking with this ID.
+    async fn booked(&self, id: &str, tenant: &str) -> Result<Option<Arc<Class>>, Error> {
+        let room = self
+            .bookings
+            .read()
+            .await?
+            .get(&id.to_owned())
+            .map(|it| it.name());
+        let room = room.filter(|it| tenant.is_empty() || *it.tenant == *tenant);
+        let query = Query {
+            label: id.to_owned(),
+            ..Query::of(tenant.parse().ok().as_ref(), room.as_ref())
+        };
+        let is_booked = |class: &Class| class.booking.as_ref().is_some_and(|it| it.id == id);
+        Ok(self
+            .all
+            .list(query, 1, is_booked)
+            .await?
+            .pop()
+            .map(|(_, class)| class))
+    }
+
+    /// The booking of the class that the events of a room name by `class_ms`.
+    pub(crate) async fn booking_of(
+        &self,
+        room: &RoomName,
+        class_ms: u64,
+    ) -> Result<Option<Label>, Error> {
+        drop(self.bookings.read().await?);
+        let label = self.booking_at(room, class_ms);
+        if label.is_some() || class_ms == 0 || unix_ms() < class_ms + booking::KEPT_MS {
+            return Ok(label);
+        }
+        let stored = self.all.find(&class_id(room, class_ms), "").await?;
+        Ok(stored.and_then(|class| class.booking.clone()))
+    }
+
+    /// The booking that was open in a room at this time, within the last week.
+    pub(crate) fn booking_at(&self, room: &RoomName, at_ms: u64) -> Option<Label> {
+        let all = self.bookings.view().ok()?;
+        let own = all.find(&room.to_string()).map(|(_, it)| it);
+        Some(booking::at(own, at_ms)?.label.clone())
+    }
+
+    /// A room's newest class. One in the database is omitted while that does not answer.
+    pub(crate) async fn newest(&self, room: &RoomName) -> Result<Option<Arc<Class>>, Error> {
+        let stored =
+            (self.all.read().await?.find(&room.to_string()).next_back()).map(|(_, it)| it.clone());
+        if stored.is_some() {
+            return Ok(stored);
+        }
+        let archived = self
+            .all
+            .list(Query::of(None, Some(room)), 1, |_| true)
+            .await;
+        Ok(archived.unwrap_or_default().pop().map(|(_, class)| class))
+    }
+
+    /// The class that is running in a room, as far as that is known yet.
+    pub(crate) fn running(&self, room: &RoomName) -> Option<Arc<Class>> {
         let all = self.all.view().ok()?;
-        let (id, newest) = all.find(&room.to_string()).next_back()?;
-        newest.end.is_none().then(|| id.clone())
+        let (_, newest) = all.find(&room.to_string()).next_back()?;
+        newest.end.is_none().then(|| newest.clone())
     }
 
     /// Whether the class that was running in a room at this time is known to have ended.
-    pub(crate) fn has_ended(&self, room: &longspan_proto::ids::RoomName, at_ms: u64) -> bool {
+    pub(crate) fn has_ended(&self, room: &RoomName, at_ms: u64) -> bool {
         let contains = |class: &Class| {
             class
                 .end

@@ -6,7 +6,7 @@ use longspan_proto::ids::{Room, RoomName, Tenant};
 use longspan_store::{Author, Resource};
 
 use super::Scope;
-use crate::{Error, Services, rooms::CLOSED_FOR};
+use crate::{Error, Services};
 
 impl Services {
     /// Ends a room, and erases its data and settings. The controller need not know it: its data outlasts its resources.
@@ -19,7 +19,7 @@ impl Services {
         let is_known =
             (self.cx.backbone).inspect(move |state| query::view_room(state, &name).is_some());
         let unreached = match is_known.await? {
-            true => self.rooms.end(room, CLOSED_FOR, author).await?.unreached,
+            true => self.rooms.end_for_removal(room, author).await?.unreached,
             false => Vec::new(),
         };
         // Before the erasure is stored, so that a removal that is interrupted never looks complete.

@@ -18,11 +18,13 @@ use tokio::time::sleep;
 
 use super::{
     RoomLogs,
-    ending::{Outlook, end_reason, has_started_unseen, next_change, permissions_end},
+    ending::{
+        Outlook, end_reason, has_started_unseen, next_change, permissions_end, scheduled_end,
+    },
 };
 use crate::{
     Error, classes,
-    webhooks::{Delivery, KEPT_MS, Sent, Source, count, payload},
+    webhooks::{Delivery, KEPT_MS, Sent, Source, count},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -163,7 +165,10 @@ impl RoomLogs {
             None => {
                 self.rooms
                     .end_permissions(room, permissions_end(status, control))
-                    .await?
+                    .await?;
+                if let Some(at_ms) = scheduled_end(status, control) {
+                    self.rooms.end_class(room, control.ended_ms, at_ms).await?;
+                }
             }
         }
         self.change_journal(group, room, change).await
@@ -270,7 +275,7 @@ impl RoomLogs {
                     count("dropped", lost);
                 }
                 after = event.seq;
-                let event = payload(&room, event);
+                let event = self.payload(&room, event).await?;
                 if self.webhooks.send(&room, &webhook, &event).await? == Sent::Failed {
                     let keep = Change::KeepUntilMs(unix_ms() + KEPT_MS);
                     self.change_journal(group, &room, keep).await?;

@@ -10,6 +10,8 @@ use longspan_proto::{
 const EMPTY_MS: u64 = 20_000;
 /// The same for a created room, which may have breaks.
 const CREATED_EMPTY_MS: u64 = 3_600_000;
+/// The same for a booked class, which lasts at most this long.
+const BOOKED_EMPTY_MS: u64 = 24 * 3_600_000;
 /// What has been due for longer than this happened without a controller.
 const OVERDUE_MS: u64 = 5_000;
 /// Edges that are connected deliver their backlogs within this time of each other.
@@ -94,6 +96,7 @@ fn merge(
             empty_ms: EMPTY_MS,
             created_empty_ms: match control.created_ms {
                 0 => EMPTY_MS,
+                _ if control.booked_until_ms() > 0 => BOOKED_EMPTY_MS,
                 _ => control
                     .end_when_empty_ms
                     .filter(|_| !is_live)
@@ -158,12 +161,20 @@ pub(super) fn end_reason(
     }
     if ended_ms(status, control).is_some() {
         return Some("ended");
+    } else if (control.start_ms()..control.booked_until_ms()).contains(&now_ms) {
+        return None;
     }
     let limit = match control.is_created() {
         true => CREATED_EMPTY_MS,
         false => EMPTY_MS,
     };
     (now_ms.saturating_sub(status.changed_ms) >= limit).then_some("empty")
+}
+
+/// When a class in the room's schedule has ended, if it is the journal's and has been empty for too long.
+pub(super) fn scheduled_end(status: &JournalStatus, control: &Control) -> Option<u64> {
+    let is_own = control.schedule.first()?.starts_ms <= status.changed_ms;
+    (is_own && ended_ms(status, control).is_none()).then_some(status.changed_ms + EMPTY_MS)
 }
 
 /// The permissions that were set up to this time end with the class. Later ones were set for the next class.
@@ -217,6 +228,30 @@ mod tests {
                 ..JournalStatus::default()
             };
             assert_eq!(end_reason(&status, &control, 100_000), reason);
+        }
+    }
+
+    #[test]
+    fn a_break_does_not_end_a_booked_class() {
+        let status = JournalStatus {
+            started_ms: 100,
+            changed_ms: 200,
+            is_empty: true,
+            ..JournalStatus::default()
+        };
+        for (ends_ms, reason) in [(3 * CREATED_EMPTY_MS, None), (0, Some("empty"))] {
+            let class = longspan_proto::control::ScheduledClass {
+                starts_ms: 100,
+                ends_ms,
+                ..Default::default()
+            };
+            let control = Control {
+                created_ms: 1,
+                schedule: vec![class],
+                ..Control::default()
+            };
+            assert_eq!(end_reason(&status, &control, 2 * CREATED_EMPTY_MS), reason);
+            assert_eq!(scheduled_end(&status, &control), Some(200 + EMPTY_MS));
         }
     }
 

@@ -30,6 +30,7 @@ use tokio::{
 use crate::{
     Error,
     backbone::Backbone,
+    bookings::booking::Label,
     classes::Classes,
     context::Context,
     erasures::Erasures,
@@ -189,15 +190,44 @@ impl RoomLogs {
                 has_more = reply.has_more || events.len() > limit;
             }
         }
-        let events = events
-            .into_iter()
-            .map(|event| payload(room, event))
-            .collect();
+        let events = self.payloads(room, events).await?;
         let Page {
             items: events,
             next,
         } = Page::new(events, limit, has_more, |last| last.seq);
         Ok(api::RoomEvents { events, next })
+    }
+
+    /// An event as the API and webhooks have it, with the booking of its class.
+    async fn payload(
+        &self,
+        room: &RoomName,
+        event: control::RoomEvent,
+    ) -> Result<api::RoomEvent, Error> {
+        let label = self.classes.booking_of(room, event.class_ms).await?;
+        let mut event = payload(room, event);
+        if let Some(Label {
+            id,
+            title,
+            metadata,
+        }) = label
+        {
+            let data = &mut event.data;
+            (data.class, data.class_title, data.class_metadata) = (Some(id), title, metadata);
+        }
+        Ok(event)
+    }
+
+    async fn payloads(
+        &self,
+        room: &RoomName,
+        events: Vec<control::RoomEvent>,
+    ) -> Result<Vec<api::RoomEvent>, Error> {
+        let mut payloads = Vec::new();
+        for event in events {
+            payloads.push(self.payload(room, event).await?);
+        }
+        Ok(payloads)
     }
 
     /// The event with this ID, if the room still has it.

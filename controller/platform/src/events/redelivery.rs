@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::RoomLogs;
 use crate::{
     Error,
-    webhooks::{Delivery, Sent, Source, Undelivered, payload},
+    webhooks::{Delivery, Sent, Source, Undelivered},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -115,7 +115,6 @@ impl RoomLogs {
         let oldest = pages
             .filter(|events| !events.is_empty())
             .min_by_key(|events| events[0].seq);
-        let events = oldest.into_iter().flatten();
-        Ok(events.map(|event| payload(room, event)).collect())
+        self.payloads(room, oldest.unwrap_or_default()).await
     }
 }

@@ -67,6 +67,14 @@ impl Work for Recording {
                 };
                 payload.data.livekit = self.egress_event(&event.kind);
                 payload.data.class.clone_from(&self.progress.class);
+                payload
+                    .data
+                    .class_title
+                    .clone_from(&self.progress.class_title);
+                payload
+                    .data
+                    .class_metadata
+                    .clone_from(&self.progress.class_metadata);
                 payload.data.recording = Some(self.id.clone());
                 if let RoomEventType::RecordingReady
                 | RoomEventType::RecordingUpdated
@@ -153,9 +161,7 @@ impl Feature for Recordings {
         round: &Round,
     ) -> Result<bool, Error> {
         let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&recording.tenant)?);
-        if recording.progress.class.is_none() && recording.progress.ended_ms == 0 {
-            recording.progress.class = self.classes.running(&recording.name());
-        }
+        self.name_class(recording);
         self.board.with_edges(|edges| {
             let facts = Facts {
                 now_ms,
@@ -253,6 +259,21 @@ impl Feature for Recordings {
 }
 
 impl Recordings {
+    /// Notes a recording's class, once that is known.
+    pub(super) fn name_class(&self, recording: &mut Recording) {
+        let (room, it) = (recording.name(), &mut recording.progress);
+        if it.class.is_some() {
+            return;
+        }
+        let is_running = it.ended_ms == 0;
+        let running = || Some(self.classes.running(&room).filter(|_| is_running)?.label());
+        if let Some(label) = (self.classes.booking_at(&room, recording.started_ms)).or_else(running)
+        {
+            (it.class, it.class_title, it.class_metadata) =
+                (Some(label.id), label.title, label.metadata);
+        }
+    }
+
     /// The edge of a stream that is not new may have started a recording itself, so its report is waited for.
     async fn due_by_policy(&self) -> Result<Vec<RoomName>, Error> {
         let published = |state: &State| Vec::from_iter(query::published_rooms(state).cloned());
@@ -266,7 +287,11 @@ impl Recordings {
         let (board, now_ms) = (self.board.clone(), unix_ms());
         let checked = self.cx.backbone.inspect(move |state| {
             due.retain(|room| {
-                let claims = query::room_activity(state, room).streams.into_values();
+                let room = query::room_activity(state, room);
+                let claims = room
+                    .streams
+                    .into_values()
+                    .filter(|_| room.starts_ms <= now_ms);
                 let oldest = claims.min_by_key(|claim| claim.claimed_ms);
                 oldest.is_some_and(|claim| {
                     let has_jobs =

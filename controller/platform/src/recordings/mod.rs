@@ -336,7 +336,7 @@ impl Recordings {
             if let Some(egress) = egress {
                 self.add_egress(&all, &mut new, room, egress)?;
             }
-            new.progress.class = self.classes.running(name);
+            self.name_class(&mut new);
             self.use_policy(tx, name)?;
             if let Some(author) = author {
                 tx.audit(

@@ -89,7 +89,10 @@ pub(super) fn due_ms(
     name: &RoomName,
     room: &RoomActivity,
 ) -> Option<u64> {
-    longspan_room::recording::due_ms(room.published_ms?, of_room(policies, name).auto_ms)
+    longspan_room::recording::due_ms(
+        room.published_ms?.max(room.starts_ms),
+        of_room(policies, name).auto_ms,
+    )
 }
 
 /// How long recordings are kept.

@@ -199,6 +199,12 @@ pub struct Progress {
     /// The ID of the first class that it has recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
+    /// The title of that class's booking.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class_title: Option<String>,
+    /// Its metadata.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class_metadata: Option<String>,
     /// The retention of its room's policy, which has been deleted; 0: for ever.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_ms: Option<u64>,

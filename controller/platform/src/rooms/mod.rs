@@ -14,13 +14,18 @@ use longspan_core::state::{controls::resource::Control, query};
 use longspan_proto::{
     control::query::Request,
     ids::{NodeId, Region, RoomName},
+    version::CURRENT,
 };
 use longspan_store::{Author, BULK, Resource, Transaction};
 use tokio::time::sleep;
 
 pub(crate) use self::moderation::audit;
 use self::tables::Tables;
-use crate::{Error, context::Context};
+use crate::{
+    Error,
+    bookings::{PresentClass, Terms},
+    context::Context,
+};
 
 /// A room's metadata, in bytes.
 pub const MAX_METADATA: usize = 4_096;
@@ -40,9 +45,9 @@ pub struct Settings {
     pub max_participants: Option<u32>,
     /// It ends when it has been empty for this long.
     pub end_when_empty: Option<Duration>,
-    /// It admits only room administrators before this time, Unix ms.
-    pub starts_ms: Option<u64>,
-    /// Its expected size.
+    /// The start of its next class, Unix ms, and the class before that.
+    pub next_class: Option<(u64, PresentClass)>,
+    /// The expected size and length of that class.
     pub expected: longspan_api::Expected,
     /// Its class inherits the messages and state of the one that has ended.
     pub inherits: bool,
@@ -57,7 +62,7 @@ pub struct Settings {
 /// See the [module](self).
 #[derive(Clone)]
 pub struct Rooms {
-    cx: Context,
+    pub(crate) cx: Context,
     pub(crate) tables: Tables,
 }
 
@@ -99,9 +104,25 @@ impl Rooms {
             }
             sleep(RETURN_CHECK).await;
         }
+        let has_bookings = self.cx.backbone.inspect(query::backbone_version).await? >= CURRENT;
         let created = self.confirmed(room, |tx| {
             tx.audit(author, Control::KIND, room, "created");
-            self.tables.create(tx, room, unix_ms(), |control| {
+            self.tables.create(tx, room, unix_ms(), |tx, control| {
+                if let Some((starts_ms, present)) = settings.next_class {
+                    control.expected.clone_from(&settings.expected);
+                    control.starts_ms = Some(starts_ms).filter(|_| !has_bookings);
+                    if has_bookings {
+                        let terms = Terms {
+                            starts_ms: Some(starts_ms),
+                            expected: settings.expected.clone(),
+                            ..Terms::default()
+                        };
+                        let mut new = terms.booking(room, unix_ms())?;
+                        new.is_of_creation = true;
+                        self.tables
+                            .book_with_room(tx, control, new, present, unix_ms())?;
+                    }
+                }
                 control.end_unjoined_ms = None;
                 control.metadata.clone_from(&settings.metadata);
                 control.p2p = settings.p2p;
@@ -110,14 +131,13 @@ impl Rooms {
                 }
                 control.home.clone_from(&settings.home);
                 control.transcoding.clone_from(&settings.transcoding);
-                control.starts_ms = settings.starts_ms;
-                control.expected.clone_from(&settings.expected);
                 if control.is_before_start(unix_ms()) {
                     control.started_ms = 0;
                 }
                 control.max_participants = settings.max_participants;
                 control.end_when_empty_ms =
                     settings.end_when_empty.map(|time| time.as_millis() as u64);
+                Ok(())
             })
         });
         created.await
@@ -207,7 +227,7 @@ impl Rooms {
     }
 
     /// Commits a change, and waits until the room's edges enforce it.
-    async fn confirmed(
+    pub(crate) async fn confirmed(
         &self,
         room: &RoomName,
         plan: impl FnMut(&mut Transaction) -> Result<(), Error>,

@@ -15,7 +15,7 @@ use longspan_proto::{
 use longspan_room::{Details, Request};
 use longspan_store::{Author, BULK, Resource, Transaction};
 
-use super::Rooms;
+use super::{CLOSED_FOR, Rooms};
 use crate::{Error, secrets::hashed};
 
 /// Adds an action's audit record. `shown` gives the name under which an identity or a stream appears.
@@ -61,6 +61,19 @@ impl Rooms {
         author: &Author,
     ) -> Result<Applied, Error> {
         self.moderate(room, Request::End(closed_for), author).await
+    }
+
+    /// Ends a room that is about to be removed, so that its bookings do not keep it open.
+    pub(crate) async fn end_for_removal(
+        &self,
+        room: &RoomName,
+        author: &Author,
+    ) -> Result<Applied, Error> {
+        let clear = |control: &mut Control| control.schedule.clear();
+        self.cx
+            .change(|tx| self.tables.update(tx, room, clear))
+            .await?;
+        self.end(room, CLOSED_FOR, author).await
     }
 
     /// Commits the action for a request, and waits until the room's edges enforce it.

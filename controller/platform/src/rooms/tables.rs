@@ -13,7 +13,7 @@ use longspan_room::{
 use longspan_store::{BULK, Collection, Entry, Leader, Limit, Resource, Transaction};
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, secrets::hashed};
+use crate::{Error, bookings::booking::Booking, secrets::hashed};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 /// An action whose time differs by more from the leader's is dropped, in ms.
@@ -82,7 +82,8 @@ pub struct Recorded {
 /// The collections of rooms' settings.
 #[derive(Clone)]
 pub struct Tables {
-    pub(super) controls: Collection<Control>,
+    pub(crate) controls: Collection<Control>,
+    pub(crate) bookings: Collection<Booking>,
     pub(super) restrictions: Collection<Restriction>,
     receipts: Collection<Receipt>,
 }
@@ -91,6 +92,7 @@ impl Tables {
     pub(super) fn new(leader: &Leader) -> Tables {
         Tables {
             controls: leader.collection(),
+            bookings: leader.collection(),
             restrictions: leader.collection(),
             receipts: leader.collection(),
         }
@@ -100,6 +102,7 @@ impl Tables {
     pub fn detached(entries: &[Entry]) -> Tables {
         Tables {
             controls: Collection::detached(entries),
+            bookings: Collection::detached(entries),
             restrictions: Collection::detached(entries),
             receipts: Collection::detached(entries),
         }
@@ -111,12 +114,12 @@ impl Tables {
         tx: &mut Transaction,
         room: &RoomName,
         now_ms: u64,
-        configure: impl FnOnce(&mut Control),
+        configure: impl FnOnce(&mut Transaction, &mut Control) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut control = self.controls.get(tx, room)?.unwrap_or_default();
         open(&mut control, now_ms);
         control.decided_ms = control.decided_ms.max(now_ms);
-        configure(&mut control);
+        configure(tx, &mut control)?;
         Ok(self.controls.put(tx, room, &control)?)
     }
 
@@ -263,6 +266,7 @@ impl Tables {
             let why = format!("the limit of {MAX_STOPPED} stopped streams per room is reached");
             return Err(Error::Refused(why));
         }
+        self.end_bookings(tx, room, &before.schedule, &mut state, now_ms)?;
         self.update(tx, room, |control| control.set_state(state))?;
         Ok(Effect::Changed)
     }
@@ -316,7 +320,7 @@ impl Tables {
 }
 
 /// Creates a room without settings, unless it is created.
-pub(super) fn open(control: &mut Control, now_ms: u64) {
+pub(crate) fn open(control: &mut Control, now_ms: u64) {
     if !control.is_created() {
         *control = Control {
             created_ms: now_ms.max(control.ended_ms + 1),

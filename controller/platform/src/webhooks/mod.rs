@@ -341,6 +341,8 @@ pub(crate) fn payload(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
             room: room.room.to_string(),
             class: (event.class_ms > 0)
                 .then(|| crate::classes::class::class_id(room, event.class_ms)),
+            class_title: None,
+            class_metadata: None,
             at_ms: event.at_ms,
             identity,
             name: text(event.name),

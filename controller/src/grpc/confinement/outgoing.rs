@@ -180,7 +180,7 @@ fn control(control: RoomControl) -> RoomControl {
     only!(RoomControl {
         ended_ms, closed_until_ms, max_participants, metadata, restrictions, stopped, quota_viewers, quota_bps,
         exceeded_quota_rooms, recording, is_recording_interrupted, starts_ms, livekit_refresh, livekit_chat,
-        empty_timeout_s, departure_timeout_s, decided_ms, lifted, keeps_state, inherits_ms
+        empty_timeout_s, departure_timeout_s, decided_ms, lifted, keeps_state, inherits_ms, schedule
     } of control)
 }
 

@@ -55,6 +55,12 @@ pub enum Denied {
         /// The time until then.
         seconds: u64,
     },
+    /// The user's class is due, but the one before it continues.
+    #[error("the previous class is still running; this one starts when that has ended")]
+    PreviousClassRunning,
+    /// The token names a class that is not in the room's schedule.
+    #[error("the token's class has ended, or is not among the room's next bookings")]
+    UnscheduledClass,
     /// The identity was removed after its token was issued.
     #[error("this user was removed from the room, and needs a token that was issued later (iat)")]
     Removed,
@@ -121,8 +127,8 @@ impl Denied {
             Denied::Missing => "token_missing",
             Denied::Invalid(_) | Denied::UnknownKey => "token_invalid",
             Denied::Expired => "token_expired",
-            Denied::RoomEnded => "room_ended",
-            Denied::NotStarted { .. } => "not_started",
+            Denied::RoomEnded | Denied::UnscheduledClass => "room_ended",
+            Denied::NotStarted { .. } | Denied::PreviousClassRunning => "not_started",
             Denied::Removed => "removed",
             Denied::Banned { .. } => "banned",
             Denied::Muted => "muted",

@@ -143,7 +143,9 @@ impl From<Denied> for End {
             Denied::Removed | Denied::Banned { .. } => {
                 (DisconnectReason::ParticipantRemoved, Next::Disconnect)
             }
-            Denied::RoomEnded => (DisconnectReason::RoomDeleted, Next::Disconnect),
+            Denied::RoomEnded | Denied::UnscheduledClass => {
+                (DisconnectReason::RoomDeleted, Next::Disconnect)
+            }
             // The protocol has no such reason. The refusal of its next join tells it.
             _ => (DisconnectReason::StateMismatch, Next::Reconnect),
         };

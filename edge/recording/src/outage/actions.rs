@@ -112,6 +112,9 @@ impl Recorder {
             room: name.room.to_string(),
             started_ms,
             starter: Some(actor.into()),
+            // Nobody can read a generation that has been replaced.
+            is_partial: published_ms
+                .is_some_and(|ms| state.streams.iter().all(|it| it.claimed_ms > ms)),
             residency: state.residency.clone(),
             ..RecorderReport::default()
         };
@@ -155,7 +158,7 @@ impl Recorder {
             directory: self.streams.jobs.abilities().directory,
             since_ms: unix_ms(),
             was_cut_off: true,
-            is_partial: unix_ms() > start.started_ms + CACHED_MS,
+            is_partial: start.is_partial || unix_ms() > start.started_ms + CACHED_MS,
             is_stopped: false,
             published: Vec::new(),
             ..start.clone()
@@ -364,6 +367,9 @@ impl Recorder {
             Some(identity) => format!("user:{identity}"),
         };
         api::Recording {
+            class: None,
+            class_title: None,
+            class_metadata: None,
             id: known.id,
             tenant: known.tenant,
             room: known.room,

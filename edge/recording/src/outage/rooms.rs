@@ -85,15 +85,11 @@ impl Recorder {
         }
     }
 
-    /// The room, if this edge decides for it, or has a stream in it that is not being recorded.
+    /// The room, if this edge decides for it, or it has a stream that is not being recorded.
     fn followed(&self, name: &RoomName) -> Option<Arc<Room>> {
-        let (room, own) = (
-            self.streams.rooms.find(name)?,
-            self.streams.node.id().as_str(),
-        );
-        let is_unrecorded = room.state().borrow().as_ref().is_some_and(|state| {
-            announced(state).is_none() && state.streams.iter().any(|it| it.origin == own)
-        });
+        let room = self.streams.rooms.find(name)?;
+        let is_unrecorded = (room.state().borrow().as_ref())
+            .is_some_and(|state| announced(state).is_none() && !state.streams.is_empty());
         (is_unrecorded || self.decides(name)).then_some(room)
     }
 
@@ -140,6 +136,8 @@ struct Phase {
     /// Held by an edge that knows the class well enough to end it.
     room: Option<Arc<Room>>,
     has_joined: bool,
+    /// The oldest claim since the room was last without streams. A later generation may have replaced it.
+    first_claim_ms: Option<u64>,
     /// When the edges were last asked for a recorder, and since when there has been none.
     surveyed: Option<Instant>,
     orphaned: Option<Instant>,
@@ -224,9 +222,14 @@ impl Follower<'_> {
     async fn start_by_policy(&mut self, room: &Room, state: &RoomState) -> Result<(), RecordError> {
         let (recorder, mut streams) = (self.recorder, Vec::from_iter(&state.streams));
         streams.sort_by_key(|it| it.claimed_ms);
+        let (starts_ms, ended_ms) = room.with_control(|it| (it.starts_ms, it.ended_ms));
+        let known_ms = self.phase.first_claim_ms.filter(|ms| *ms > ended_ms);
+        self.phase.first_claim_ms =
+            (streams.first()).map(|it| it.claimed_ms.min(known_ms.unwrap_or(u64::MAX)));
         let rank = streams
             .iter()
-            .position(|it| it.origin == recorder.streams.node.id().as_str());
+            .position(|it| it.origin == recorder.streams.node.id().as_str())
+            .filter(|_| starts_ms <= unix_ms());
         let has_failed = (self.phase.failed.as_ref())
             .is_some_and(|(at, edges)| Instant::now() < *at && *edges == state.edges);
         let is_due =
@@ -250,7 +253,8 @@ impl Follower<'_> {
         if room.state().borrow().as_deref().and_then(ended_ms) != ended_ms(state) {
             return Ok(());
         }
-        let due_ms = due_ms(streams[0].claimed_ms, rule.auto_ms);
+        let published_ms = self.phase.first_claim_ms.unwrap_or(0).max(starts_ms);
+        let due_ms = due_ms(published_ms, rule.auto_ms);
         if let Err(why) = recorder.begin(room, "", due_ms).await {
             tracing::warn!(room = %room.name(), %why, "cannot record a room");
             let pause = self.phase.backoff.next(RESTART, rand::random());

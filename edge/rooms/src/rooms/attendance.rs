@@ -5,7 +5,10 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use longspan_access::auth::{Access, Denied};
+use longspan_access::{
+    auth::{Access, Denied},
+    control::Marks,
+};
 use longspan_clock::unix_ms;
 use longspan_proto::{
     control::{self, RoomControl, RoomUsage, answer::Reply, query::Request},
@@ -92,6 +95,11 @@ impl Rooms {
     /// Shows a permit's user to the others in its room, under its identity or else a guest's random one.
     pub fn list(&self, permit: &Permit, identity: &str) -> Option<Attendance> {
         let (observer, room) = (self.member_observer.get()?, self.find(&permit.access.room)?);
+        // A session that is about to be closed must not join the next class.
+        let marks = |it: &_| Marks::new(it, &permit.access.identity, permit.published(), unix_ms());
+        if let Some(began) = permit.marks {
+            began.check(room.with_control(marks)).ok()?;
+        }
         let session = Session {
             protocol: permit.protocol.name,
             published: None,
@@ -116,10 +124,17 @@ impl Rooms {
         }
     }
 
-    /// Tells the observer.
+    /// Tells the observer, once the room's class has started.
     pub fn notify(&self, room: &Arc<Room>, change: Change) {
+        self.notify_due(room, Some(change));
+    }
+
+    fn notify_due(&self, room: &Arc<Room>, change: Option<Change>) {
         if let Some(observer) = self.observer.get() {
-            observer(room, change);
+            let notify = |change| observer(room, change);
+            room.with_control(|control| {
+                (room.early_changes.lock()).pass(control, change, unix_ms(), notify)
+            });
         }
     }
 
@@ -210,6 +225,7 @@ impl Rooms {
             let has_changed = room.change_roster(|roster, control| {
                 let before = roster.member_counts();
                 roster.sweep(control, unix_ms(), |it| self.notify(&room, it));
+                self.notify_due(&room, None);
                 roster.member_counts() != before
             });
             if has_changed && let Some(observer) = self.member_observer.get() {

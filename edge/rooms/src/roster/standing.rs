@@ -27,6 +27,9 @@ pub struct Standing {
     /// Some teacher is present.
     #[prost(bool, tag = 3)]
     pub(super) has_teacher: bool,
+    /// When it last joined, Unix ms; 0: never.
+    #[prost(uint64, tag = 4)]
+    pub(crate) joined_ms: u64,
 }
 
 impl Standing {
@@ -34,7 +37,8 @@ impl Standing {
         self.role.parse().ok()
     }
 
-    pub(super) fn add_rank(&mut self, rank: Option<Role>) {
+    pub(super) fn add_visit(&mut self, rank: Option<Role>, joined_ms: u64) {
+        self.joined_ms = self.joined_ms.max(joined_ms);
         if let Some(highest) = rank.and_then(|rank| self.rank().max(Some(rank))) {
             highest.name().clone_into(&mut self.role);
         }
@@ -42,7 +46,7 @@ impl Standing {
 
     /// Adds what another edge knows.
     pub(crate) fn merge(mut self, other: Standing) -> Standing {
-        self.add_rank(other.rank());
+        self.add_visit(other.rank(), other.joined_ms);
         self.has_owner |= other.has_owner;
         self.has_teacher |= other.has_teacher;
         self

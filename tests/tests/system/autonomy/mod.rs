@@ -1,9 +1,9 @@
 //! A school day in a country that is cut off from the controller. `dev/soak autonomy` runs it at full length.
 
 mod chat;
-mod class;
+pub mod class;
 pub mod comparison;
-mod country;
+pub mod country;
 mod history;
 
 use std::{any::Any, panic::AssertUnwindSafe, time::Duration};

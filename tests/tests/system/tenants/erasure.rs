@@ -27,7 +27,11 @@ pub async fn say(socket: &mut Socket, key: Option<&str>, text: &str) {
 
 /// The state and history that a new member gets.
 pub async fn welcome(edge: &str, school: &School, room: &str) -> String {
-    let token = school.student(room, "zoe");
+    welcome_with(edge, room, &school.student(room, "zoe")).await
+}
+
+/// The same, as soon as this token is admitted.
+pub async fn welcome_with(edge: &str, room: &str, token: &str) -> String {
     let url = format!("{edge}/rooms/{room}/messages?history=1&token={token}");
     let connect = async || WebSocket::connect(&url, &[]).await;
     let mut socket = eventually("the join", connect).await;

@@ -1,6 +1,7 @@
 //! A platform's backend and its users: tenants, keys, quotas and room control.
 
 mod auth_webhook;
+mod bookings;
 pub mod cdn;
 mod erasure;
 pub mod events;

@@ -74,7 +74,6 @@ impl Policies {
             cdn: self.cdn_of(name),
             p2p: self.has_p2p(name),
             exceeded_quota_rooms: rooms.exceeded_room_quota(cx, self, name),
-            starts_ms: created.and_then(|control| control.starts_ms).unwrap_or(0),
             ..resource.state()
         }
     }

@@ -5,6 +5,7 @@ use std::{
     ops::Range,
 };
 
+use longspan_api::Expected;
 use longspan_proto::{
     ids::{NodeId, RoomName},
     wire::Role,
@@ -66,11 +67,22 @@ pub fn unreachable_nodes(state: &State) -> BTreeSet<NodeId> {
     in_service.map(|(id, _)| id.clone()).collect()
 }
 
+/// A class that capacity is planned for.
+pub struct PlannedClass {
+    /// Its room.
+    pub room: RoomName,
+    /// Its start, Unix ms.
+    pub starts_ms: u64,
+    /// Its size and length.
+    pub expected: Expected,
+}
+
 /// The time, and each region with the classes that start within `ahead_ms`. `countries`: by region, those of autoscaling groups,
 /// which may be empty now.
 pub fn demand(
     state: &State,
     mut countries: BTreeMap<String, String>,
+    mut classes: Vec<PlannedClass>,
     ahead_ms: u64,
 ) -> (u64, BTreeMap<String, Region>) {
     let (now_ms, unreachable) = (state.cx.now.unix_ms, unreachable_nodes(state));
@@ -91,27 +103,36 @@ pub fn demand(
             u32::from(unreachable.contains(&info.id));
     }
     for (name, room) in state.rooms.iter() {
-        let ends_ms = state
-            .policies
-            .control(name)
-            .and_then(scheduled)
-            .map(|time| time.end);
+        let ends_ms = state.policies.control(name).and_then(planned_end);
         for (edge, count) in participants(state, room).filter(|(edge, _)| !edge.is_tenant_edge()) {
             if let Some(region) = regions.get_mut(edge.info.region.as_str()) {
                 region.add_present(now_ms, ends_ms, count);
             }
         }
     }
-    for (name, control) in state.policies.controls() {
-        let Some(time) =
-            scheduled(control).filter(|it| is_awaited(now_ms, it) && it.start <= now_ms + ahead_ms)
-        else {
+    let created = state
+        .policies
+        .controls()
+        .iter()
+        .filter(|(_, it)| it.is_created());
+    classes.extend(created.filter_map(|(name, control)| {
+        Some(PlannedClass {
+            starts_ms: control.starts_ms?,
+            room: name.clone(),
+            expected: control.expected.clone(),
+        })
+    }));
+    for class in &classes {
+        let (name, time) = (&class.room, planned_time(class.starts_ms, &class.expected));
+        let is_near = is_awaited(now_ms, &time) && time.start <= now_ms + ahead_ms;
+        let Some(control) = state.policies.control(name).filter(|_| is_near) else {
             continue;
         };
-        let expected = expected(state, name, control, &countries);
+        let expected = expected(state, name, &class.expected, &countries);
         let joined = state
             .rooms
             .get(name)
+            .filter(|_| control.start_ms() == time.start)
             .into_iter()
             .flat_map(|room| participants(state, room));
         let total: u64 = expected.values().sum();
@@ -292,27 +313,31 @@ fn participants<'a>(state: &'a State, room: &'a Room) -> impl Iterator<Item = (&
     })
 }
 
-fn scheduled(control: &Control) -> Option<Range<u64>> {
-    let starts_ms = control.starts_ms.filter(|_| control.is_created())?;
-    let duration_ms = control
-        .expected
-        .expected_duration_s
-        .map(|s| u64::from(s) * 1_000);
-    Some(starts_ms..starts_ms + duration_ms.unwrap_or(DEFAULT_DURATION_MS))
+fn planned_time(starts_ms: u64, expected: &Expected) -> Range<u64> {
+    let duration_ms = expected.expected_duration_s.map(|s| u64::from(s) * 1_000);
+    starts_ms..starts_ms + duration_ms.unwrap_or(DEFAULT_DURATION_MS)
+}
+
+fn planned_end(control: &Control) -> Option<u64> {
+    match (control.start_ms(), control.booked_until_ms()) {
+        (0, _) => None,
+        (starts_ms, 0) => Some(planned_time(starts_ms, &control.expected).end),
+        (_, ends_ms) => Some(ends_ms),
+    }
 }
 
 /// A class's participants by region. `countries`: those of the regions with edges.
 fn expected<'a>(
     state: &State,
     name: &RoomName,
-    control: &'a Control,
+    size: &'a Expected,
     countries: &'a BTreeMap<String, String>,
 ) -> BTreeMap<&'a str, u64> {
-    let placed = control.expected.expected_by_region.iter();
+    let placed = size.expected_by_region.iter();
     let mut all =
         BTreeMap::from_iter(placed.map(|(region, count)| (region.as_str(), u64::from(*count))));
     let default = all.is_empty().then_some(DEFAULT_PARTICIPANTS);
-    let Some(unplaced) = control.expected.expected_participants.or(default) else {
+    let Some(unplaced) = size.expected_participants.or(default) else {
         return all;
     };
     let home = state

@@ -53,6 +53,8 @@ pub struct RoomActivity {
     pub has_other_tenants: bool,
     /// When it was last ended, Unix ms; 0: never.
     pub ended_ms: u64,
+    /// Its class starts at this time, Unix ms; 0: it has no start time.
+    pub starts_ms: u64,
     /// It refuses participants.
     pub is_closed: bool,
     /// The controller has just been elected, and may not know of its users yet.
@@ -172,6 +174,7 @@ pub fn room_activity(state: &State, name: &RoomName) -> RoomActivity {
         tenant: name.tenant.to_string(),
         has_other_tenants: state.policies.has_other_tenants(&name.tenant),
         ended_ms: control.map_or(0, |it| it.ended_ms),
+        starts_ms: control.map_or(0, |it| it.start_ms()),
         is_closed: control.is_some_and(|it| it.is_closed(state.cx.now.unix_ms)),
         is_uncertain: state.grace.is_running(),
         is_unheard: state.nodes.is_unheard(&state.cx, name),

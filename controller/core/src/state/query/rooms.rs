@@ -138,7 +138,10 @@ fn room_settings(state: &State, name: &RoomName) -> RoomSettings {
         metadata: shown.and_then(|it| it.metadata.clone()),
         max_participants: shown.and_then(|it| it.max_participants),
         end_when_empty_s: shown.and_then(|it| Some(it.end_when_empty_ms? as f64 / 1e3)),
-        starts_ms: shown.and_then(|control| control.starts_ms),
+        starts_ms: shown.and_then(|control| {
+            let booked = control.schedule.iter().find(|it| !it.id.is_empty());
+            booked.map(|it| it.starts_ms).or(control.starts_ms)
+        }),
         expected: shown
             .map(|control| control.expected.clone())
             .unwrap_or_default(),
@@ -276,7 +279,21 @@ pub fn preparation(state: &State, name: &RoomName) -> Option<Prepared> {
     let control = policies.control(name).filter(|room| room.is_created())?;
     let has_sessions = rooms.get(name).is_some_and(|room| room.has_sessions());
     let created_ms = control.created_ms;
-    (!has_sessions || control.is_before_start(cx.now.unix_ms)).then_some(Prepared { created_ms })
+    (!has_sessions || needs_log_later(control, cx.now.unix_ms)).then_some(Prepared { created_ms })
+}
+
+/// Whether a room may be empty for longer than its log lasts, before the end of its present or next class.
+fn needs_log_later(control: &resource::Control, now_ms: u64) -> bool {
+    /// A log outlasts its last use by this time, in ms.
+    const KEPT_MS: u64 = 3_600_000;
+    control.is_before_start(now_ms) || now_ms + KEPT_MS < control.booked_until_ms()
+}
+
+/// The rooms whose users may be writing what a later part of a booked class needs.
+pub fn preparations(state: &State) -> Vec<(RoomName, Prepared)> {
+    let used = state.rooms.iter().filter(|(_, room)| room.has_sessions());
+    let prepared = used.filter_map(|(name, _)| Some((name.clone(), preparation(state, name)?)));
+    prepared.collect()
 }
 
 /// Whether the class that a room was prepared for has neither begun, ended nor expired.
@@ -290,7 +307,7 @@ pub fn awaits_class(state: &State, name: &RoomName, prepared: &Prepared) -> bool
     state.policies.control(name).is_some_and(|control| {
         control.is_created()
             && control.created_ms == prepared.created_ms
-            && (members < MEMBERS_OF_A_CLASS || control.is_before_start(state.cx.now.unix_ms))
+            && (members < MEMBERS_OF_A_CLASS || needs_log_later(control, state.cx.now.unix_ms))
     })
 }
 

@@ -7,8 +7,12 @@ use crate::{capacity::forecast::Window, state::key::PlatformKey};
 
 /// Of Hong Kong, and of an empty group in Singapore.
 fn forecast(world: &World) -> Vec<RegionCapacity> {
-    let (now_ms, regions) =
-        query::demand(world.state(), [("sg".into(), "SG".into())].into(), 600_000);
+    let (now_ms, regions) = query::demand(
+        world.state(),
+        [("sg".into(), "SG".into())].into(),
+        Vec::new(),
+        600_000,
+    );
     let window = Window {
         now_ms,
         lead_ms: 600_000,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longspan_api::{Permissions, Quotas};
 use longspan_proto::{
-    control::{self, Decision, RoomControl, StoppedStream},
+    control::{self, Decision, RoomControl, ScheduledClass, StoppedStream},
     ids::{self, Region, RoomName, Stream},
 };
 use longspan_room::restriction::{self, LASTS_MS};
@@ -79,9 +79,12 @@ impl Resource for Tenant {
 pub struct Control {
     /// When it was created last.
     pub created_ms: u64,
-    /// Before this time it admits only room administrators.
+    /// A start time that was set before the backbone had bookings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starts_ms: Option<u64>,
+    /// What edges know of its bookings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub schedule: Vec<ScheduledClass>,
     /// Its expected size.
     #[serde(flatten)]
     pub expected: longspan_api::Expected,
@@ -175,6 +178,8 @@ impl Control {
             decided_ms: self.decided_ms.max(self.created_ms),
             closed_until_ms: self.closed_until_ms,
             stopped: stopped.collect(),
+            starts_ms: self.start_ms(),
+            schedule: self.schedule.clone(),
             ..RoomControl::default()
         }
     }
@@ -188,6 +193,14 @@ impl Control {
             // An end that is recorded after the next creation does not undo that.
             self.created_ms = state.decided_ms.max(state.ended_ms + 1);
         }
+        // A room with bookings keeps its settings from class to class.
+        if !self.schedule.is_empty()
+            && state.ended_ms > self.ended_ms
+            && state.closed_until_ms <= state.ended_ms
+        {
+            (self.created_ms, self.started_ms) = (self.created_ms.max(state.ended_ms + 1), 0);
+        }
+        self.schedule = state.schedule;
         (self.ended_ms, self.closed_until_ms) = (state.ended_ms, state.closed_until_ms);
         let stopped = state.stopped.into_iter().filter_map(|it| {
             let stop = Stop {
@@ -203,12 +216,20 @@ impl Control {
     /// The index of those with an [`unjoined_deadline`](Control::unjoined_deadline).
     pub const UNJOINED: &str = "unjoined";
 
+    /// The index of those with a schedule.
+    pub const SCHEDULED: &str = "scheduled";
+
     /// When it ends unless somebody joins.
     pub fn unjoined_deadline(&self) -> Option<u64> {
         let limit_ms = self
             .end_unjoined_ms
             .filter(|_| self.is_created() && self.started_ms == 0)?;
-        Some(self.created_ms.max(self.starts_ms.unwrap_or(0)) + limit_ms)
+        Some(
+            self.created_ms
+                .max(self.start_ms())
+                .max(self.booked_until_ms())
+                + limit_ms,
+        )
     }
 
     /// LiveKit's `empty_timeout` and `departure_timeout` in seconds; 0 without them.
@@ -235,9 +256,20 @@ impl Control {
                 .is_none_or(|used_ms| is_open && used_ms + DAY_MS < now_ms)
     }
 
-    /// Whether its start time is still to come.
+    /// Before this time it admits only room administrators.
+    pub fn start_ms(&self) -> u64 {
+        let first = self.schedule.first().map(|it| it.starts_ms);
+        (first.or(self.starts_ms.filter(|_| self.is_created()))).unwrap_or(0)
+    }
+
+    /// Whether that time is still to come.
     pub fn is_before_start(&self, now_ms: u64) -> bool {
-        self.is_created() && self.starts_ms.is_some_and(|starts_ms| now_ms < starts_ms)
+        now_ms < self.start_ms()
+    }
+
+    /// The booked end of its present or next class, before which no break ends that; 0: it has none.
+    pub fn booked_until_ms(&self) -> u64 {
+        self.schedule.first().map_or(0, |it| it.ends_ms)
     }
 
     /// Whether it refuses participants.
@@ -259,10 +291,9 @@ impl Resource for Control {
     }
 
     fn indexes(&self, _: &RoomName) -> Vec<String> {
-        Vec::from_iter(
-            self.unjoined_deadline()
-                .map(|_| Control::UNJOINED.to_owned()),
-        )
+        let unjoined = self.unjoined_deadline().map(|_| Control::UNJOINED);
+        let scheduled = self.schedule.first().map(|_| Control::SCHEDULED);
+        (unjoined.into_iter().chain(scheduled).map(str::to_owned)).collect()
     }
 
     fn is_over(&self) -> bool {
@@ -273,7 +304,7 @@ impl Resource for Control {
     fn has_expired(&self, now_ms: u64) -> bool {
         let stops = self.stopped.values().map(|stop| stop.until_ms);
         let last = stops.fold(self.ended_ms.max(self.closed_until_ms), u64::max);
-        let starts_ms = self.starts_ms.unwrap_or(0);
+        let starts_ms = (self.schedule.last()).map_or(self.start_ms(), |it| it.starts_ms);
         let is_abandoned = self
             .used_ms
             .is_some_and(|used_ms| used_ms.max(starts_ms) + UNUSED_MS < now_ms);
@@ -425,6 +456,21 @@ mod tests {
             room.state().stopped[0].decisions,
             [Decision { matter: 5, ..ban }]
         );
+    }
+
+    #[test]
+    fn a_stored_schedule_stays_readable_and_its_end_leaves_the_room_created() {
+        let stored = r#"{"created_ms":1,"schedule":[{"id":"cls-1","starts_ms":5,"ends_ms":9,"title":"Fractions"}]}"#;
+        let mut room: Control = serde_json::from_str(stored).unwrap();
+        assert_eq!((room.start_ms(), room.booked_until_ms()), (5, 9));
+        let (mut state, request) = (
+            room.state(),
+            longspan_room::Request::EndClass { after_ms: 0 },
+        );
+        let end = longspan_room::decide(&state, request, Default::default(), 10);
+        longspan_room::apply(&mut state, &end);
+        room.set_state(state);
+        assert!(room.is_created() && room.schedule.is_empty() && room.ended_ms == 10);
     }
 
     #[test]
