@@ -1,6 +1,9 @@
 //! `longspan class create`, `set` and `cancel`, and the lists of bookings.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use clap::Args;
 use longspan_api::{
@@ -11,8 +14,8 @@ use longspan_command::{Context, Outcome, fields, http::escape, output, table};
 use super::{
     changes::{self, Audit, seconds},
     printable,
-    room_control::{expected, start_time},
     room_name::Name,
+    usage::date,
 };
 
 /// Book a class, and print its ID
@@ -64,6 +67,29 @@ struct Terms {
     expect: Vec<(String, u32)>,
     #[command(flatten)]
     audit: Audit,
+}
+
+/// Parses a start time as Unix ms.
+pub(super) fn start_time(text: &str) -> Result<u64, String> {
+    let at = match output::duration(text) {
+        Ok(ahead) => SystemTime::now().checked_add(ahead),
+        Err(_) => date(text),
+    };
+    let since_1970 = at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let ms = since_1970.and_then(|time| u64::try_from(time.as_millis()).ok());
+    ms.ok_or_else(|| {
+        "expected a time such as 2027-03-01T08:00, 2027-03-01T08:00+08:00 or 15m".into()
+    })
+}
+
+/// The region is empty if none is named.
+pub(super) fn expected(text: &str) -> Result<(String, u32), &'static str> {
+    let (region, count) = text.split_once('=').unwrap_or(("", text));
+    let count = count
+        .trim()
+        .parse()
+        .map_err(|_| "expected a whole number, such as 30 or sg=30")?;
+    Ok((region.trim().into(), count))
 }
 
 /// The values of `--expect` without a region, and those with one.

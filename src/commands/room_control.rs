@@ -1,6 +1,6 @@
 //! `longspan room create` and `longspan room end`.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Args;
 use longspan_api::{CreateRoomRequest, EndRequest, Room};
@@ -8,9 +8,9 @@ use longspan_clock::unix_ms;
 use longspan_command::{Context, Outcome, output};
 
 use super::{
+    bookings::{expected, size, start_time},
     changes::{self, Audit, PolicyOptions, seconds},
     room_name::Name,
-    usage::date,
 };
 
 /// Create a room with settings, or reopen one that has ended
@@ -69,19 +69,9 @@ pub struct End {
     audit: Audit,
 }
 
-/// The region is empty if none is named.
-pub(super) fn expected(text: &str) -> Result<(String, u32), &'static str> {
-    let (region, count) = text.split_once('=').unwrap_or(("", text));
-    let count = count
-        .trim()
-        .parse()
-        .map_err(|_| "expected a whole number, such as 30 or sg=30")?;
-    Ok((region.trim().into(), count))
-}
-
 pub async fn create(options: Create, context: &Context) -> Outcome {
     let is_planned = !options.expect.is_empty();
-    let (expected_participants, expected_by_region) = super::bookings::size(options.expect);
+    let (expected_participants, expected_by_region) = size(options.expect);
     let body = CreateRoomRequest {
         expected_participants,
         expected_by_region,
@@ -124,17 +114,4 @@ pub async fn end(options: End, context: &Context) -> Outcome {
     };
     let done = format!("{}: ended", options.name);
     changes::apply(context, &options.name.path("/end"), &body, &done).await
-}
-
-/// Parses a start time as Unix ms.
-pub(super) fn start_time(text: &str) -> Result<u64, String> {
-    let at = match output::duration(text) {
-        Ok(ahead) => SystemTime::now().checked_add(ahead),
-        Err(_) => date(text),
-    };
-    let since_1970 = at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    let ms = since_1970.and_then(|time| u64::try_from(time.as_millis()).ok());
-    ms.ok_or_else(|| {
-        "expected a time such as 2027-03-01T08:00, 2027-03-01T08:00+08:00 or 15m".into()
-    })
 }

@@ -255,7 +255,16 @@ impl World {
         for event in journal.events_after(seq).take(count) {
             seq = event.seq;
             match self.received.iter().rfind(|it| it.seq == seq) {
-                Some(first) => assert_eq!(first, event, "a number names one event"),
+                Some(first) => {
+                    let mut corrected = first.clone();
+                    for (stay, now) in corrected.stays.iter_mut().zip(&event.stays) {
+                        // An edge that returns corrects what was estimated for it.
+                        if !stay.estimated_for.is_empty() {
+                            stay.clone_from(now);
+                        }
+                    }
+                    assert_eq!(corrected, *event, "a number names one event");
+                }
                 None => self.received.push(event.clone()),
             }
         }

@@ -96,12 +96,14 @@ export interface Config {
   session?: string;
   /** Whether a new token can be fetched: if so, `token_expired` does not close the client. */
   canRenewToken?: boolean;
+  /** Whether messages are delivered before the first state is complete. */
+  isEager?: boolean;
 }
 
 type Received<T extends FromEdge["t"]> = Extract<FromEdge, { t: T }>;
 
 export class Core {
-  readonly reader = new Reader();
+  readonly reader: Reader;
   session: string;
   member: string | null = null;
   phase: Phase = "connecting";
@@ -124,6 +126,7 @@ export class Core {
   private now = 0;
 
   constructor(private readonly config: Config, private readonly chance: Chance, private readonly rtt = new Rtt()) {
+    this.reader = new Reader(config.isEager);
     this.session = config.session ?? chance.session();
     const urls = config.urls.map(normalize);
     this.lastOffer = urls.join("\n");
@@ -475,7 +478,7 @@ export class Core {
   private send(link: Link, message: ToEdge): void { this.outputs.push({ do: "send", link: link.id, text: JSON.stringify(message) }); }
   private emit(events: ReaderEvent[]): void {
     for (const event of events) this.outputs.push({ do: "tell", event });
-    if (!events.some((it) => it.type === "state" || (it.type === "ev" && it.topic === PRESENCE))) return;
+    if (this.reader.log === null || !events.some((it) => it.type === "state" || (it.type === "ev" && it.topic === PRESENCE))) return;
     this.outputs.push({ do: "tell", event: { type: "presence", presence: presenceOf(this.reader.state) } });
   }
   private settle(settled: Settled | null): void { if (settled) this.outputs.push({ do: "settle", settled }); }

@@ -47,7 +47,7 @@ export interface Options {
   history?: boolean;
   /** Receives all events, in order. */
   onEvent?: (event: RoomEvent) => void;
-  /** Receives what has arrived of a large state on joining, until the `state` event. The board's current page comes before the others. */
+  /** Receives what has arrived of a large state on joining, until the `state` event. The board's current page comes before the others. With it, `ev` events can precede that event. */
   onPartialState?: (state: ReadonlyMap<string, Entry>) => void;
   /** A WebSocket implementation, such as the `ws` package, to use instead of the global one. */
   WebSocket?: SocketClass;
@@ -82,7 +82,7 @@ export class Client {
     for (const url of urls) address(url, options.room);
     if (session !== undefined && !/^[0-9a-f]{32}$/i.test(session)) throw new TypeError(`session must be 32 hexadecimal digits, got ${JSON.stringify(session)}`);
     this.Socket = Socket;
-    this.core = new Core({ urls: [...urls], session, canRenewToken: typeof token === "function" }, { unit: Math.random, session: randomSession }, rtt);
+    this.core = new Core({ urls: [...urls], session, canRenewToken: typeof token === "function", isEager: options.onPartialState !== undefined }, { unit: Math.random, session: randomSession }, rtt);
     const page = globalThis as { addEventListener?: typeof addEventListener };
     page.addEventListener?.("online", this.wake);
     // The caller gets the client before the first event.

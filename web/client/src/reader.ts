@@ -38,6 +38,9 @@ export class Reader {
   /** How many of the next messages the edge left out. */
   private skipped = 0;
 
+  /** `isEager`: messages that arrive during the first state are delivered at once, and change `partial`. */
+  constructor(private readonly isEager = false) {}
+
   /** Where to resume; undefined: start with the current state. */
   resume(): Resume | undefined {
     return this.log === null ? undefined : { seq: this.seq, log: this.log };
@@ -78,12 +81,14 @@ export class Reader {
     if (log === this.log && seq < this.seq) return pending.flatMap((ev) => this.ordered(ev));
     if (this.log !== null && log !== this.log) this.logs += 1;
     const events: ReaderEvent[] = [];
+    const areDelivered = this.isEager && this.log === null;
     if (gap && !(log === this.log && gap.to <= this.seq)) {
       events.push({ type: "gap", from: log === this.log ? Math.max(gap.from, this.seq + 1) : gap.from, to: gap.to, log });
     }
     [this.log, this.seq, this.state] = [log, seq, entries];
     events.push({ type: "state", seq, log });
-    return events.concat(pending.flatMap((ev) => this.ordered(ev)));
+    const later = pending.flatMap((ev) => this.ordered(ev));
+    return areDelivered ? events : events.concat(later);
   }
 
   /** The edge left out `count` of the next messages. */
@@ -95,7 +100,9 @@ export class Reader {
     if (this.isWhole) return this.ordered(ev);
     if (this.pending.length >= MAX_HELD) throw new ProtocolError(`received ${MAX_HELD} messages before the state snapshot was complete`);
     this.pending.push(ev);
-    return [];
+    if (!this.isEager || this.partial === null) return [];
+    if (ev.class === "state" && ev.key !== undefined && ev.seq !== undefined) this.write(ev.key, ev, ev.seq, this.partial);
+    return [{ type: "ev", ...ev }];
   }
 
   private ordered(ev: Ev): ReaderEvent[] {
@@ -110,8 +117,8 @@ export class Reader {
     return [{ type: "ev", ...ev }];
   }
 
-  private write(key: string, { from, at, topic, body }: Ev, revision: number): void {
-    const state = this.state as Map<string, Entry>;
+  private write(key: string, { from, at, topic, body }: Ev, revision: number, into = this.state): void {
+    const state = into as Map<string, Entry>;
     if (body === null) state.delete(key);
     else state.set(key, { revision, from, at, topic, body });
   }

@@ -344,6 +344,20 @@ test("an outdated state is ignored, one of another log is not", () => {
   assert.deepEqual([reader.seq, reader.state.size, reader.logs], [2, 0, 1]);
 });
 
+test("messages that overtake the first state are delivered once, at once only if the reader is eager", () => {
+  const entry = { revision: 1, from: "x", at: 1, topic: "board", body: 1 };
+  for (const isEager of [false, true]) {
+    const reader = new Reader(isEager);
+    reader.begin({ t: "welcome", log: "l", seq: 5, state: { old: entry }, more: true });
+    const early = reader.take({ seq: 6, from: "x", at: 2, class: "state", topic: "board", key: "old", body: null });
+    assert.equal(reader.partial.has("old"), !isEager);
+    assert.equal(reader.resume(), undefined);
+    const late = reader.piece({ t: "state", log: "l", seq: 5, state: { rest: entry }, more: false });
+    assert.deepEqual([...early, ...late].map(({ type }) => type), isEager ? ["ev", "state"] : ["state", "ev"]);
+    assert.deepEqual([reader.seq, [...reader.state.keys()]], [6, ["rest"]]);
+  }
+});
+
 test("presence is read from the room's state", () => {
   const entry = (member) => ({ revision: 1, from: "edge", at: 1, topic: "presence", body: { member } });
   const play = new Play().open(1).welcome(1, 0, { state: { "presence/ann": entry("ann"), "page": entry(1) } });

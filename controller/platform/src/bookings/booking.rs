@@ -11,7 +11,7 @@ use longspan_proto::{
 use longspan_store::{Limit, Resource};
 use serde::{Deserialize, Serialize};
 
-use crate::Error;
+use crate::{Error, classes::class::Label};
 
 /// A booking is kept for this long after its end, in ms. The history has its class by then.
 pub(crate) const KEPT_MS: u64 = 7 * 24 * 3_600_000;
@@ -48,19 +48,6 @@ pub struct Booking {
     /// None until it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<End>,
-}
-
-/// What events, recordings and the history show of a class.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Label {
-    /// The class's ID.
-    pub id: String,
-    /// The heading of its page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub title: Option<String>,
-    /// The application's text.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub metadata: Option<String>,
 }
 
 /// The end of a booking.

@@ -1,27 +1,27 @@
 //! Bookings: the classes that are planned in a room (docs/decisions/bookings.md).
 //!
-//! * [`booking`]: what is stored. `plans`: the transactions that change it. `ending`: ends the classes that are over.
+//! * [`booking`]: what is stored. `terms`: a request. `plans`: the transactions that change it. `ending`: ends the classes that are over.
 
 pub mod booking;
 mod ending;
 mod plans;
+mod terms;
 
 use std::ops::Range;
 
-use longspan_api::{self as api, Applied, Expected, Page};
+use longspan_api::{self as api, Applied, Page};
 use longspan_clock::unix_ms;
 use longspan_core::state::query;
 use longspan_proto::{
     ids::{RoomName, Tenant},
-    text::hex,
     time::Utc,
     version::CURRENT,
 };
-use longspan_store::{Author, Resource, Transaction, archive::time_id};
+use longspan_store::{Author, Resource, Transaction};
 
-use self::booking::{Booking, Label};
-pub use self::plans::PresentClass;
-use crate::{Error, Services, classes::class::PREFIX, secrets::random};
+use self::booking::Booking;
+pub use self::{plans::PresentClass, terms::Terms};
+use crate::{Error, Services};
 
 /// A class's title, in bytes.
 pub const MAX_TITLE: usize = 200;
@@ -32,61 +32,6 @@ pub const MAX_CLASS_METADATA: usize = 1_024;
 const DURATION_S: u32 = 3_600;
 /// Edges have reported that an end has closed their sessions within this time, in ms.
 const REPORTED_MS: u64 = 5_000;
-
-/// The values that a request gives a booking. It keeps the others.
-#[derive(Debug, Clone, Default)]
-pub struct Terms {
-    /// Its start, Unix ms.
-    pub starts_ms: Option<u64>,
-    /// Its length and its size.
-    pub expected: Expected,
-    /// Its title; empty: none.
-    pub title: Option<String>,
-    /// Its metadata; empty: none.
-    pub metadata: Option<String>,
-}
-
-impl Terms {
-    /// A booking with a new ID.
-    pub(crate) fn booking(&self, room: &RoomName, now_ms: u64) -> Result<Booking, Error> {
-        let mut booking = Booking {
-            tenant: room.tenant.clone(),
-            room: room.room.clone(),
-            label: Label {
-                id: time_id(PREFIX, now_ms) + &hex(&random::<6>()?),
-                ..Label::default()
-            },
-            starts_ms: now_ms,
-            expected: Expected::default(),
-            booked_ms: now_ms,
-            is_of_creation: false,
-            end: None,
-        };
-        self.apply(&mut booking, now_ms);
-        Ok(booking)
-    }
-
-    fn apply(&self, booking: &mut Booking, now_ms: u64) {
-        if let Some(starts_ms) = self.starts_ms.filter(|ms| *ms != booking.starts_ms) {
-            (booking.starts_ms, booking.booked_ms) = (starts_ms, now_ms);
-        }
-        let (new, own) = (&self.expected, &mut booking.expected);
-        let duration_s = new.expected_duration_s.or(own.expected_duration_s);
-        if new.expected_participants.is_some() || !new.expected_by_region.is_empty() {
-            own.clone_from(new);
-        }
-        own.expected_duration_s = duration_s;
-        let label = &mut booking.label;
-        for (new, own) in [
-            (&self.title, &mut label.title),
-            (&self.metadata, &mut label.metadata),
-        ] {
-            if let Some(text) = new {
-                *own = Some(text.clone()).filter(|it| !it.is_empty());
-            }
-        }
-    }
-}
 
 impl Services {
     /// Books a class. It interrupts none that is running.

@@ -8,10 +8,10 @@ use longspan_proto::{
 use longspan_room::Request;
 use longspan_store::Transaction;
 
-use super::booking::{Booking, End, Label, Timetable};
+use super::booking::{Booking, End, Timetable};
 use crate::{
     Error,
-    classes::class_id,
+    classes::class::{Label, class_id},
     rooms::tables::{Tables, open},
 };
 

@@ -10,7 +10,7 @@ use longspan_store::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{bookings::booking::Label, secrets::hashed};
+use crate::secrets::hashed;
 
 /// What the IDs of classes begin with.
 pub const PREFIX: &str = "cls-";
@@ -55,6 +55,19 @@ pub struct Class {
     pub booking: Option<Label>,
     /// None while it is running.
     pub end: Option<End>,
+}
+
+/// What events, recordings and the history show of a class.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Label {
+    /// The class's ID.
+    pub id: String,
+    /// The heading of its page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    /// The application's text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<String>,
 }
 
 /// What is known of a class after its end.

@@ -27,11 +27,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 pub(crate) use self::class::class_id;
-use self::class::{Attendance, Class, LIVE, PREFIX, Visitor};
+use self::class::{Attendance, Class, LIVE, Label, PREFIX, Visitor};
 pub(crate) use self::collect::CURSOR;
 use crate::{
     Error,
-    bookings::booking::{self, Booking, Label},
+    bookings::booking::{self, Booking},
     context::Context,
     erasures::Erasures,
     rooms::Rooms,

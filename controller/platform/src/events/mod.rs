@@ -30,8 +30,7 @@ use tokio::{
 use crate::{
     Error,
     backbone::Backbone,
-    bookings::booking::Label,
-    classes::Classes,
+    classes::{Classes, class::Label},
     context::Context,
     erasures::Erasures,
     rooms::Rooms,

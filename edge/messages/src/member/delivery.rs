@@ -133,7 +133,7 @@ impl Member {
             },
         };
         actions.push(Action::Send(welcome));
-        self.backlog = Backlog::of(view, parts);
+        self.backlog = Backlog::of(view, parts).overtaken();
         actions
     }
 

@@ -120,27 +120,52 @@ fn three_megabytes_load_at_500_kilobits_while_the_room_is_busy() {
 #[test]
 fn a_full_backlog_ends_in_a_gap() {
     let mut test = joining(200);
-    while test.poll()[0]["more"] == true {
-        chat(&mut test.view, 800);
-    }
-    let mut next = 201;
+    let (mut next, mut has_state) = (201, false);
     let gap = loop {
         let sent = test.poll().remove(0);
-        let Some(events) = sent["evs"].as_array() else {
+        if sent["t"] == "gap" {
             break sent;
-        };
-        assert_eq!(events[0]["seq"], next);
-        next += events.len();
+        } else if let Some(events) = sent["evs"].as_array() {
+            assert_eq!(events[0]["seq"], next);
+            next += events.len();
+        } else {
+            assert!(next <= 201 + 4_096, "a client holds back no more");
+            has_state = sent["more"] == false;
+        }
+        if !has_state {
+            chat(&mut test.view, 800);
+        }
     };
-    assert_eq!((&gap["t"], &gap["from"]), (&json!("gap"), &json!(next)));
+    assert_eq!(gap["from"], next);
 }
 
 #[test]
-fn a_direct_message_follows_the_state() {
+fn messages_overtake_the_strokes_and_no_older_value_follows_them() {
     let mut test = joining(10);
     assert_eq!(test.poll()[0]["more"], true);
     let event = Arc::new(wire::Event::new(message(0, None)));
     assert!(test.member.direct(event).is_empty());
+    set(&mut test.view, "board/ink/1/9", Value::Null);
+    assert_eq!(test.poll()[0]["t"], "ev");
+    assert_eq!(test.poll()[0]["key"], "board/ink/1/9");
+    let last = test.poll().remove(0);
+    assert_eq!(last["more"], false);
+    assert!(last["state"]["board/ink/1/8"].is_object() && last["state"]["board/ink/1/9"].is_null());
+}
+
+#[test]
+fn no_message_overtakes_the_other_keys() {
+    let mut test = empty();
+    for id in 0..10 {
+        set(
+            &mut test.view,
+            &format!("notes/{id}"),
+            json!("A".repeat(2_000)),
+        );
+    }
+    test.receive(json!({ "t": "hello", "session": "ab".repeat(16) }));
+    assert_eq!(test.poll()[0]["more"], true);
+    chat(&mut test.view, 1);
     assert_eq!(test.poll()[0]["more"], false);
     assert_eq!(test.poll()[0]["t"], "ev");
 }

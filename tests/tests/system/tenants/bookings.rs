@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_tests::http;
+use longspan_tests::{TIMEOUT, eventually_within, http};
 use tokio::time::sleep;
 
 use super::{
@@ -107,7 +107,7 @@ async fn bookings_are_listed_changed_and_cancelled_without_touching_the_running_
     // What was prepared for a cancelled class goes with it.
     let tutor = token(&school, "tutor", "teacher", &first);
     let mut preparing = Socket::once_admitted(&edge, "math", &tutor).await;
-    say(&mut preparing, Some("notes/agenda"), "for the first").await;
+    say(&mut preparing, Some("board/agenda"), "for the first").await;
     api.post(
         "/rooms/math/messages",
         json!({"topic": "chat", "body": "for the first"}),
@@ -146,7 +146,7 @@ async fn a_class_that_overruns_continues_until_its_teacher_ends_it() {
     let mut teacher = Socket::once_admitted(&hk.http, "math", &tutor).await;
     let url = format!("{}/live/math/teacher?token={tutor}", hk.rtmp);
     let encoder = Encoder::start(&url).await.unwrap();
-    say(&mut teacher, Some("notes/agenda"), "prepared").await;
+    say(&mut teacher, Some("board/agenda"), "prepared").await;
     eventually("she has rehearsed", async || encoder.pictures().len() > 30).await;
     assert!(listed(api, "classes", "id").await.is_empty());
     assert!(listed(api, "recordings", "id").await.is_empty());
@@ -278,7 +278,7 @@ pub async fn hold_classes(days: u64) {
     country.open_border();
 
     let ids = Vec::from_iter(classes.iter().rev().map(|it| it.0.clone()));
-    longspan_tests::eventually_within(Duration::from_secs(120), "all have ended", async || {
+    eventually_within(4 * TIMEOUT, "all have ended", async || {
         listed(&school.api, "classes", "id").await == ids
             && !listed(&school.api, "classes", "end_reason")
                 .await
