@@ -5,6 +5,39 @@ use longspan_proto::control::{RoomControl, ScheduledClass};
 /// A class that has overrun is over when its room has been empty for this long, in ms.
 const EMPTY_MS: u64 = 20_000;
 
+/// A request to end a room this soon after its last end may be a repetition, in ms.
+const REPEATED_MS: u64 = 10_000;
+/// The controller ends an empty class this long before the next is due, in ms, because it can date that better than an edge.
+pub const EARLY_MS: u64 = 3_000;
+
+/// Why a request to end a room would harm a class that it is not meant for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum EndError {
+    /// It would clear what was prepared.
+    #[error("the room's next class has not started")]
+    NotStarted,
+    /// It may be meant for the class before.
+    #[error(
+        "the previous class has only just ended, and the next has started; to end that one too, repeat this in 10 s"
+    )]
+    Repeated,
+}
+
+/// Checks a request to end a room that names no class.
+pub fn check_end(control: &RoomControl, now_ms: u64) -> Result<(), EndError> {
+    match control.schedule.first() {
+        Some(first) if now_ms < first.starts_ms => Err(EndError::NotStarted),
+        Some(first)
+            if (1..=control.ended_ms).contains(&first.starts_ms)
+                && first.ends_ms > 0
+                && now_ms < control.ended_ms + REPEATED_MS =>
+        {
+            Err(EndError::Repeated)
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Whether the second class of a schedule is waiting for the first to end.
 pub fn is_next_due(schedule: &[ScheduledClass], now_ms: u64) -> bool {
     schedule.get(1).is_some_and(|next| next.starts_ms <= now_ms)
@@ -98,6 +131,21 @@ mod tests {
                 "at {at_ms}"
             );
         }
+    }
+
+    #[test]
+    fn a_repeated_end_spares_the_next_class() {
+        let control = |ended_ms| RoomControl {
+            ended_ms,
+            ..booked(&[(200, 900_000)])
+        };
+        assert_eq!(check_end(&control(150), 199), Err(EndError::NotStarted));
+        assert_eq!(check_end(&control(150), 200), Ok(()));
+        assert_eq!(
+            check_end(&control(250), 249 + REPEATED_MS),
+            Err(EndError::Repeated)
+        );
+        assert_eq!(check_end(&control(250), 250 + REPEATED_MS), Ok(()));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `longspan class create`, `set` and `cancel`, and the lists of bookings.
+//! `longspan class create`, `set`, `cancel` and `end`, and the lists of bookings.
 
 use std::{
     collections::BTreeMap,
@@ -6,9 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use longspan_api::{
-    Booking, Bookings, CancelBookingRequest, ChangeBookingRequest, CreateBookingRequest,
-};
+use longspan_api::{Booking, BookingRequest, Bookings, ChangeBookingRequest, CreateBookingRequest};
 use longspan_command::{Context, Outcome, fields, http::escape, output, table};
 
 use super::{
@@ -39,9 +37,8 @@ pub struct Set {
     terms: Terms,
 }
 
-/// Cancel a booking that has not started; if it is the next, this clears what was prepared for it
 #[derive(Debug, Args)]
-pub struct Cancel {
+pub struct Class {
     /// The ID, as listed by `longspan class ls --booked`
     id: String,
     #[command(flatten)]
@@ -65,6 +62,9 @@ struct Terms {
     /// Plan capacity for this many participants, instead of 30: in the room's home region, or in the named one; repeated values add up
     #[arg(long, value_name = "[REGION=]N", value_parser = expected)]
     expect: Vec<(String, u32)>,
+    /// If another class was next and has been prepared, clear its messages and state
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     audit: Audit,
 }
@@ -118,6 +118,7 @@ pub async fn create(Create { name, terms }: Create, context: &Context) -> Outcom
         duration_s: seconds(terms.duration),
         title: terms.title,
         metadata: terms.metadata,
+        force: terms.force,
         expected_participants,
         expected_by_region,
         reason: terms.audit.reason,
@@ -135,6 +136,7 @@ pub async fn set(Set { id, terms }: Set, context: &Context) -> Outcome {
         duration_s: seconds(terms.duration),
         title: terms.title,
         metadata: terms.metadata,
+        force: terms.force,
         expected_participants,
         expected_by_region,
         reason: terms.audit.reason,
@@ -145,12 +147,17 @@ pub async fn set(Set { id, terms }: Set, context: &Context) -> Outcome {
     printable::show(context.format, json, show)
 }
 
-pub async fn cancel(Cancel { id, audit }: Cancel, context: &Context) -> Outcome {
-    let body = CancelBookingRequest {
+/// Cancels or ends a class. `done` says which.
+pub async fn finish(
+    Class { id, audit }: Class,
+    (route, done): (&str, &str),
+    context: &Context,
+) -> Outcome {
+    let body = BookingRequest {
         reason: audit.reason,
         owner: audit.owner.name(),
     };
-    let (path, done) = (path(&id) + "/cancel", format!("{id}: cancelled"));
+    let (path, done) = (path(&id) + route, format!("{id}: {done}"));
     changes::apply(context, &path, &body, &done).await
 }
 

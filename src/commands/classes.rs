@@ -19,7 +19,10 @@ use super::{
 pub enum Verb {
     Create(bookings::Create),
     Set(bookings::Set),
-    Cancel(bookings::Cancel),
+    /// Cancel a booking that has not started; if it is the next, this clears what was prepared for it
+    Cancel(bookings::Class),
+    /// End a booked class, and never a later one
+    End(bookings::Class),
     /// List classes by their start, the newest first
     Ls {
         /// List only this room's classes
@@ -85,7 +88,8 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     match verb {
         Verb::Create(options) => bookings::create(options, context).await,
         Verb::Set(options) => bookings::set(options, context).await,
-        Verb::Cancel(options) => bookings::cancel(options, context).await,
+        Verb::Cancel(options) => bookings::finish(options, ("/cancel", "cancelled"), context).await,
+        Verb::End(options) => bookings::finish(options, ("/end", "ended"), context).await,
         Verb::Ls {
             room,
             tenant,

@@ -27,6 +27,9 @@ pub struct CreateBookingRequest {
     pub expected_participants: Option<u32>,
     /// Further participants, by region.
     pub expected_by_region: Option<BTreeMap<String, u32>>,
+    /// If another class was next and has been prepared, clear its messages and state. Otherwise the request is refused then.
+    #[serde(default)]
+    pub force: bool,
     /// The reason, for the audit log. At most 512 bytes.
     pub reason: Option<String>,
     /// The operator, for the audit log.
@@ -49,16 +52,19 @@ pub struct ChangeBookingRequest {
     pub expected_participants: Option<u32>,
     /// Further participants, by region.
     pub expected_by_region: Option<BTreeMap<String, u32>>,
+    /// If another class was next and has been prepared, clear its messages and state. Otherwise the request is refused then.
+    #[serde(default)]
+    pub force: bool,
     /// The reason, for the audit log. At most 512 bytes.
     pub reason: Option<String>,
     /// The operator, for the audit log.
     pub owner: Option<String>,
 }
 
-/// Cancels a booking.
+/// Cancels a booking, or ends its class.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct CancelBookingRequest {
+pub struct BookingRequest {
     /// The reason, for the audit log. At most 512 bytes.
     pub reason: Option<String>,
     /// The operator, for the audit log.

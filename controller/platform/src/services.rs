@@ -166,7 +166,7 @@ impl Services {
                 self.watch_restores(),
                 self.report_limits(),
                 self.rooms.record_use(),
-                self.rooms.end_booked_classes(),
+                self.logs.end_booked_classes(),
                 self.logs.hold_used(),
                 self.logs.hold_prepared(),
                 generations::delete_old(&self.cx),

@@ -2,8 +2,8 @@
 
 use axum::Json;
 use longspan_api::{
-    Applied, Booking, Bookings, BookingsQuery, CancelBookingRequest, ChangeBookingRequest,
-    ClassPath, CreateBookingRequest,
+    Applied, Booking, BookingRequest, Bookings, BookingsQuery, ChangeBookingRequest, ClassPath,
+    CreateBookingRequest,
 };
 use longspan_platform::bookings::{MAX_CLASS_METADATA, MAX_TITLE, Terms};
 
@@ -45,6 +45,7 @@ pub async fn create_booking(app: Call, Body(body): Body<CreateBookingRequest>) -
         expected: expected(&app, size, ("duration_s", body.duration_s)).await?,
         title: body.title,
         metadata: body.metadata,
+        force: body.force,
     })?;
     Ok(Json(app.services()?.book(&room, &terms, &author).await?))
 }
@@ -72,6 +73,7 @@ pub async fn change_booking(
         expected: expected(&app, size, ("duration_s", body.duration_s)).await?,
         title: body.title,
         metadata: body.metadata,
+        force: body.force,
     })?;
     let services = app.services()?;
     let changed = services.change_booking(&path.id, app.own_tenant(), &terms, &author);
@@ -81,18 +83,37 @@ pub async fn change_booking(
 /// Cancel a booking that has not started
 ///
 /// If it is its room's next class, the messages and state that were prepared for it are cleared.
-#[utoipa::path(post, path = "/bookings/{id}/cancel", params(ClassPath), request_body = Option<CancelBookingRequest>,
+#[utoipa::path(post, path = "/bookings/{id}/cancel", params(ClassPath), request_body = Option<BookingRequest>,
     responses((status = OK, body = Applied)))]
 pub async fn cancel_booking(
     app: Call,
     path: Path<ClassPath>,
-    Body(body): Body<CancelBookingRequest>,
+    Body(body): Body<BookingRequest>,
 ) -> Reply<Applied> {
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
     let services = app.services()?;
     Ok(Json(
         services
             .cancel_booking(&path.id, app.own_tenant(), &author)
+            .await?,
+    ))
+}
+
+/// End a booked class
+///
+/// Like the end of its room, but it never ends another class, so it is safe to repeat.
+#[utoipa::path(post, path = "/bookings/{id}/end", params(ClassPath), request_body = Option<BookingRequest>,
+    responses((status = OK, body = Applied)))]
+pub async fn end_booking(
+    app: Call,
+    path: Path<ClassPath>,
+    Body(body): Body<BookingRequest>,
+) -> Reply<Applied> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    let services = app.services()?;
+    Ok(Json(
+        services
+            .end_booking(&path.id, app.own_tenant(), &author)
             .await?,
     ))
 }

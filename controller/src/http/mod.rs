@@ -290,6 +290,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             bookings::get_booking => READ_TENANT,
             bookings::change_booking => OPERATE_TENANT,
             bookings::cancel_booking => OPERATE_TENANT,
+            bookings::end_booking => OPERATE_TENANT,
         ]),
         ("participants", all![
             room_control::list_participants => READ_ROOM,

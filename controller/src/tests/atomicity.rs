@@ -134,6 +134,8 @@ fn script() -> Vec<(&'static str, Value)> {
             script.push(("/webhooks/$/undelivered/redeliver", json!({})));
         } else if create == "/bookings" {
             script.push(("/bookings/$", json!({"title": "Contracts"})));
+            script.push(("/bookings", north(json!({"room": "logic"}))));
+            script.push(("/bookings/$/end", json!({})));
         }
     }
     script.extend([

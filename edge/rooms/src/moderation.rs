@@ -7,7 +7,7 @@ use longspan_access::{RECONNECT_WAIT, auth::Denied, control::check_identity};
 use longspan_api::{Applied, UnreachedEdge};
 use longspan_clock::unix_ms;
 use longspan_proto::ids;
-use longspan_room::Request;
+use longspan_room::{Request, schedule};
 use tokio::time::timeout;
 
 use crate::{
@@ -43,6 +43,10 @@ impl Rooms {
                 self.node.await_failover().await;
             }
             room.settings(RECONNECT_WAIT).await;
+            if let Request::End(_) = request {
+                let checked = room.with_control(|it| schedule::check_end(it, unix_ms()));
+                checked.map_err(|why| ModerationError::Refused(why.to_string()))?;
+            }
             let removes = matches!(request, Request::Remove(_) | Request::Ban(..));
             let id = (self.node)
                 .moderate(room.name(), actor, request, reason)

@@ -142,6 +142,16 @@ impl Permit {
         User::new(&self.access.room, &self.access.identity)
     }
 
+    /// When the room's present class, or its preparation, began, Unix ms; 0: it is the room's first.
+    pub fn class_ms(&self) -> u64 {
+        self.room.as_ref().map_or(0, |room| {
+            room.with_control(|it| match it.starts_ms <= unix_ms() {
+                true => it.ended_ms.max(it.starts_ms),
+                false => it.ended_ms,
+            })
+        })
+    }
+
     /// The stream that it allows to publish.
     pub(crate) fn published(&self) -> Option<&Stream> {
         self.stream.as_ref().filter(|_| self.verb == Verb::Publish)

@@ -6,7 +6,7 @@ use longspan_access::auth::{Access, Denied};
 use longspan_clock::unix_ms;
 use longspan_proto::control::RoomState;
 use longspan_room::{Request, schedule};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     permit::Permit,
@@ -18,21 +18,27 @@ use crate::{
 
 /// Stands for the user in the audit record of an end.
 const ACTOR: &str = "(schedule)";
+/// The members of a class are no longer listed this long after its end, in ms. Those of the next wait for that.
+const LEFT_MS: u64 = 1_500;
 /// How long a room's state may take to show this edge's own end.
 const SHOWN: Duration = Duration::from_secs(1);
 
 impl Rooms {
     /// Ends the room's class if that is over. Otherwise refuses those who have come for the next one.
     pub(crate) async fn check_schedule(&self, permit: &Permit) -> Result<(), Denied> {
-        match &permit.room {
-            Some(room)
-                if room.with_control(|it| schedule::is_time_up(&it.schedule, unix_ms()))
-                    && !room.roster.lock().contains(&permit.access.identity) =>
-            {
-                Box::pin(self.enter_late(room, &permit.access)).await
-            }
-            _ => Ok(()),
+        let Some(room) = &permit.room else {
+            return Ok(());
+        };
+        if room.with_control(|it| schedule::is_time_up(&it.schedule, unix_ms()))
+            && !room.roster.lock().contains(&permit.access.identity)
+        {
+            Box::pin(self.enter_late(room, &permit.access)).await?;
         }
+        let left_ms = room.with_control(|it| it.schedule.first().map(|_| it.ended_ms + LEFT_MS));
+        if let Some(wait_ms @ 1..=LEFT_MS) = left_ms.map(|ms| ms.saturating_sub(unix_ms())) {
+            Box::pin(sleep(Duration::from_millis(wait_ms))).await;
+        }
+        Ok(())
     }
 
     /// The class of an edge that does not answer cannot keep the next one from starting.

@@ -4,6 +4,7 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use longspan_access::auth::Verb;
+use longspan_clock::unix_ms;
 use longspan_media::{Catalog, Profile};
 use longspan_proto::{
     ids::{RoomName, Stream, Track},
@@ -26,12 +27,16 @@ pub struct Seat {
     _slot: Slot,
 }
 
+/// The caches have at most this much of a stream, in ms.
+const CACHED_MS: u64 = 12_000;
+
 impl Selection {
     /// Selects the permitted stream, or one of its renditions.
     pub fn permitted(permit: &Permit, rendition: Option<Track>) -> Result<Selection, WatchError> {
         let stream = permit.stream(Verb::Watch)?.clone();
         Ok(Selection {
             rendition,
+            class_ms: permit.class_ms(),
             viewers: match permit.meet.is_in_audience {
                 true => Viewers::Checked,
                 false => Viewers::Anybody,
@@ -106,7 +111,12 @@ impl Streams {
         linger: Duration,
         create: impl FnOnce() -> F,
     ) -> Result<FeedRef<F>, WatchError> {
-        let create = || Ok((create(), self.subscribe(selection.clone(), F::START)?));
+        // The caches may still have a rehearsal.
+        let start = match unix_ms() < selection.class_ms + CACHED_MS {
+            true => StartAt::Newest,
+            false => F::START,
+        };
+        let create = || Ok((create(), self.subscribe(selection.clone(), start)?));
         let (shared, reader) = self.registry.get_or_insert(selection, user, create)?;
         if let Some(reader) = reader {
             let (streams, (feed, entry)) = (self.clone(), shared.parts());

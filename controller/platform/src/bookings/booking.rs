@@ -85,7 +85,7 @@ impl Resource for Booking {
         /// One that nothing has ended lasts as long as an unused room.
         const UNUSED_MS: u64 = 180 * 24 * 3_600_000;
         let expiry = self.end.map(|end| end.recorded_ms + KEPT_MS);
-        expiry.unwrap_or(self.starts_ms + UNUSED_MS) < now_ms
+        expiry.unwrap_or(self.starts_ms.max(self.booked_ms) + UNUSED_MS) < now_ms
     }
 }
 

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use longspan_api::{self as api, Applied, Page};
 use longspan_clock::unix_ms;
-use longspan_core::state::query;
+use longspan_core::state::{controls::resource::Control, query};
 use longspan_proto::{
     ids::{RoomName, Tenant},
     time::Utc,
@@ -21,7 +21,7 @@ use longspan_store::{Author, Resource, Transaction};
 
 use self::booking::Booking;
 pub use self::{plans::PresentClass, terms::Terms};
-use crate::{Error, Services};
+use crate::{Error, Services, rooms::CLOSED_FOR};
 
 /// A class's title, in bytes.
 pub const MAX_TITLE: usize = 200;
@@ -51,7 +51,9 @@ impl Services {
         let present = self.present_class(room).await?;
         let booked = self.rooms.confirmed(room, |tx| {
             audit(tx, author, &new, "created");
-            self.rooms.tables.book(tx, &new, present, unix_ms())
+            self.rooms
+                .tables
+                .book(tx, &new, present, terms.force, unix_ms())
         });
         let applied = booked.await?;
         self.logs.await_home(room).await;
@@ -79,7 +81,7 @@ impl Services {
                 check_end(&changed)?;
             }
             audit(tx, author, &changed, "changed");
-            (self.rooms.tables).book(tx, &changed, PresentClass::None, unix_ms())
+            (self.rooms.tables).book(tx, &changed, PresentClass::None, terms.force, unix_ms())
         });
         let applied = applied.await?;
         Ok(view(&changed, applied))
@@ -100,6 +102,26 @@ impl Services {
             self.rooms.tables.cancel(tx, &booking, now_ms)
         });
         cancelled.await
+    }
+
+    /// Ends a booked class of this tenant or of any, unless it has ended.
+    pub async fn end_booking(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+        author: &Author,
+    ) -> Result<Applied, Error> {
+        let booking = self.find_booking(id, tenant).await?;
+        let applies = |control: &Control| match control.schedule.iter().position(|it| it.id == id) {
+            Some(0) if !control.is_before_start(unix_ms()) => Ok(true),
+            None if booking.starts_ms <= unix_ms() => Ok(false),
+            _ => Err(Error::Refused(format!(
+                "class {id} has not started; cancel it instead"
+            ))),
+        };
+        self.rooms
+            .end_if(&booking.name(), CLOSED_FOR, author, applies)
+            .await
     }
 
     /// A booking of this tenant, or of any.

@@ -1,6 +1,6 @@
 //! Plans the transactions that change bookings. Each also rewrites its room's schedule, so two of them for one room conflict. Pure.
 
-use longspan_core::state::controls::resource::Control;
+use longspan_core::state::{controls::resource::Control, prepared::Prepared};
 use longspan_proto::{
     control::{RoomControl, ScheduledClass},
     ids::RoomName,
@@ -40,6 +40,7 @@ impl Tables {
         tx: &mut Transaction,
         new: &Booking,
         present: PresentClass,
+        force: bool,
         now_ms: u64,
     ) -> Result<(), Error> {
         let room = &new.name();
@@ -61,9 +62,43 @@ impl Tables {
             self.bookings.put(tx, &earlier.label.id, &earlier)?;
         }
         timetable.put(new)?;
+        match self.check_preparation(tx, room, &control, &timetable, now_ms) {
+            Err(Error::Refused(_)) if force => clear(&mut control, now_ms),
+            checked => checked?,
+        }
         self.bookings.put(tx, &new.label.id, new)?;
         set_schedule(&mut control, &timetable, present, now_ms);
         Ok(self.controls.put(tx, room, &control)?)
+    }
+
+    /// Fails if another class would get what was prepared for the room's next.
+    fn check_preparation(
+        &self,
+        tx: &mut Transaction,
+        room: &RoomName,
+        control: &Control,
+        timetable: &Timetable,
+        now_ms: u64,
+    ) -> Result<(), Error> {
+        let (before, after) = (control.schedule.first(), timetable.iter().next());
+        let is_prepared = |it: &Prepared| it.created_ms == control.created_ms;
+        match before.zip(after) {
+            Some((before, after))
+                if before.id != after.label.id
+                    && now_ms < before.starts_ms
+                    && self
+                        .prepared
+                        .get(tx, room)?
+                        .as_ref()
+                        .is_some_and(is_prepared) =>
+            {
+                Err(Error::Refused(format!(
+                    "class {} may have been prepared, and would no longer be next; with force, its messages and state are cleared",
+                    before.id
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Books a class with the creation of its room, or moves the one that an earlier creation has booked.
@@ -79,9 +114,13 @@ impl Tables {
             self.timetable(tx, &new.name())?,
             present == PresentClass::Running,
         );
+        let first = control
+            .schedule
+            .first()
+            .filter(|it| is_running && it.starts_ms <= now_ms);
         let is_replaced = |it: &&Booking| {
             it.starts_ms == new.starts_ms
-                || (it.is_of_creation && (now_ms < it.starts_ms || !is_running))
+                || (it.is_of_creation && first.is_none_or(|first| first.id != it.label.id))
         };
         let replaced = timetable.iter().filter(is_replaced);
         let replaced = replaced
@@ -103,6 +142,7 @@ impl Tables {
             self.bookings.delete(tx, &new.label.id)?;
         } else {
             timetable.put(&new)?;
+            self.check_preparation(tx, &new.name(), control, &timetable, now_ms)?;
             self.bookings.put(tx, &new.label.id, &new)?;
         }
         set_schedule(control, &timetable, present, now_ms);
@@ -119,15 +159,7 @@ impl Tables {
         let (room, id) = (&booking.name(), &booking.label.id);
         let mut control = self.controls.get(tx, room)?.unwrap_or_default();
         if control.schedule.first().is_some_and(|it| it.id == *id) {
-            let (mut state, after_ms) = (control.state(), control.ended_ms);
-            let end = longspan_room::decide(
-                &state,
-                Request::EndClass { after_ms },
-                Default::default(),
-                now_ms,
-            );
-            longspan_room::apply(&mut state, &end);
-            control.set_state(state);
+            clear(&mut control, now_ms);
         }
         let mut timetable = self.timetable(tx, room)?;
         timetable.remove(id);
@@ -168,6 +200,19 @@ impl Tables {
         timetable.update(&mut state.schedule);
         Ok(())
     }
+}
+
+/// Ends the preparation of a class that has not started.
+fn clear(control: &mut Control, now_ms: u64) {
+    let (mut state, after_ms) = (control.state(), control.ended_ms);
+    let end = longspan_room::decide(
+        &state,
+        Request::EndClass { after_ms },
+        Default::default(),
+        now_ms,
+    );
+    longspan_room::apply(&mut state, &end);
+    control.set_state(state);
 }
 
 /// The first booking of a room neither interrupts its present class nor inherits from it.

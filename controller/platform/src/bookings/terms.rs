@@ -22,6 +22,8 @@ pub struct Terms {
     pub title: Option<String>,
     /// Its metadata; empty: none.
     pub metadata: Option<String>,
+    /// If it changes which class is next, what was prepared for the other is cleared. Otherwise it is refused then.
+    pub force: bool,
 }
 
 impl Terms {

@@ -5,6 +5,7 @@ use longspan_proto::{
     control::{BacklogMerge, BacklogStatus, JournalStatus, RoomEnd, journal_change::Change},
     version::CURRENT,
 };
+use longspan_room::schedule;
 
 /// A room that opened by itself ends when it has been empty for this long, in ms.
 const EMPTY_MS: u64 = 20_000;
@@ -171,6 +172,30 @@ pub(super) fn end_reason(
     (now_ms.saturating_sub(status.changed_ms) >= limit).then_some("empty")
 }
 
+/// When the first class in the schedule of a room without sessions has ended, if it has. What is written after that time belongs
+/// to the next class. `used_ms`: when the room was last seen with sessions.
+pub(crate) fn booked_end(
+    journal: Option<&JournalStatus>,
+    control: &Control,
+    used_ms: u64,
+    now_ms: u64,
+) -> Option<u64> {
+    if journal.is_some_and(|it| !it.is_empty || it.backlog.is_some()) {
+        return None;
+    }
+    let own = journal.filter(|it| it.started_ms > 0 && it.changed_ms > control.ended_ms);
+    let emptied_ms = own.map_or(0, |it| it.changed_ms).max(used_ms);
+    let classes = &control.schedule;
+    let at_ms = match control.booked_until_ms() {
+        0 if !schedule::is_next_due(classes, now_ms + schedule::EARLY_MS) => return None,
+        0 if emptied_ms == 0 => now_ms,
+        0 => emptied_ms + EMPTY_MS,
+        _ if !schedule::is_over(classes, emptied_ms, now_ms) => return None,
+        ends_ms => emptied_ms.max(ends_ms),
+    };
+    Some(at_ms.max(control.start_ms()).min(now_ms)).filter(|_| !control.is_before_start(now_ms))
+}
+
 /// When a class in the room's schedule has ended, if it is the journal's and has been empty for too long.
 pub(super) fn scheduled_end(status: &JournalStatus, control: &Control) -> Option<u64> {
     let is_own = control.schedule.first()?.starts_ms <= status.changed_ms;
@@ -228,6 +253,37 @@ mod tests {
                 ..JournalStatus::default()
             };
             assert_eq!(end_reason(&status, &control, 100_000), reason);
+        }
+    }
+
+    #[test]
+    fn a_booked_class_is_dated_by_its_time_or_its_last_user() {
+        let class = |starts_ms, ends_ms| longspan_proto::control::ScheduledClass {
+            starts_ms,
+            ends_ms,
+            ..Default::default()
+        };
+        for (ends_ms, left_ms, now_ms, expected) in [
+            (5_000, 2_000, 4_999, None),
+            (5_000, 2_000, 60_000, Some(5_000)),
+            (5_000, 9_000, 10_000, None),
+            (5_000, 9_000, 60_000, Some(9_000)),
+            (0, 2_000, 60_000, None),
+            (0, 2_000, 99_000, Some(2_000 + EMPTY_MS)),
+        ] {
+            let control = Control {
+                schedule: vec![class(1_000, ends_ms), class(100_000, 200_000)],
+                ..Control::default()
+            };
+            let mut journal = JournalStatus {
+                started_ms: 1_000,
+                changed_ms: left_ms,
+                is_empty: true,
+                ..JournalStatus::default()
+            };
+            assert_eq!(booked_end(Some(&journal), &control, 0, now_ms), expected);
+            journal.is_empty = false;
+            assert_eq!(booked_end(Some(&journal), &control, 0, now_ms), None);
         }
     }
 

@@ -58,7 +58,7 @@ pub struct RoomLogs {
     pub(crate) backbone: Backbone,
     pub(crate) cx: Context,
     pub(crate) prepared: Collection<Prepared>,
-    rooms: Rooms,
+    pub(crate) rooms: Rooms,
     webhooks: Webhooks,
     classes: Classes,
     erasures: Erasures,
@@ -75,7 +75,7 @@ impl RoomLogs {
         RoomLogs {
             backbone: cx.backbone.clone(),
             cx: cx.clone(),
-            prepared: cx.leader.collection(),
+            prepared: rooms.tables.prepared.clone(),
             rooms: rooms.clone(),
             webhooks: webhooks.clone(),
             classes: classes.clone(),

@@ -62,7 +62,7 @@ pub struct Settings {
 /// See the [module](self).
 #[derive(Clone)]
 pub struct Rooms {
-    pub(crate) cx: Context,
+    cx: Context,
     pub(crate) tables: Tables,
 }
 

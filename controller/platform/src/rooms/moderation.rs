@@ -12,7 +12,10 @@ use longspan_proto::{
     control::{self, RoomAction, room_action::Change},
     ids::{RoomName, Tenant},
 };
-use longspan_room::{Details, Request};
+use longspan_room::{
+    Details, Request,
+    schedule::{self, EndError},
+};
 use longspan_store::{Author, BULK, Resource, Transaction};
 
 use super::{CLOSED_FOR, Rooms};
@@ -53,14 +56,58 @@ pub(crate) fn audit(
 }
 
 impl Rooms {
-    /// Closes all sessions of a room, and refuses new ones for a time.
+    /// Closes all sessions of a room, and refuses new ones for a time. Before a booked class there is nothing to end.
     pub async fn end(
         &self,
         room: &RoomName,
         closed_for: Duration,
         author: &Author,
     ) -> Result<Applied, Error> {
-        self.moderate(room, Request::End(closed_for), author).await
+        let applies = |control: &Control| match schedule::check_end(&control.state(), unix_ms()) {
+            Ok(()) => Ok(true),
+            Err(EndError::NotStarted) => Ok(false),
+            Err(why @ EndError::Repeated) => Err(Error::Refused(why.to_string())),
+        };
+        self.end_if(room, closed_for, author, applies).await
+    }
+
+    /// The same if it `applies` to the room's control. Otherwise it only waits until the edges enforce that.
+    pub(crate) async fn end_if(
+        &self,
+        room: &RoomName,
+        closed_for: Duration,
+        author: &Author,
+        applies: impl Fn(&Control) -> Result<bool, Error> + Sync,
+    ) -> Result<Applied, Error> {
+        let committed = self.cx.change_state(|tx| {
+            if !applies(&self.tables.controls.get(tx, room)?.unwrap_or_default())? {
+                return Ok(RoomAction::default());
+            }
+            let action = (self.tables).decide(tx, room, Request::End(closed_for), unix_ms())?;
+            audit(tx, author, room, &action, str::to_owned);
+            Ok(action)
+        });
+        self.confirm_action(room, &committed.await?).await
+    }
+
+    /// Ends the class that followed the end at `after_ms`, as of `at_ms`. The room stays open.
+    pub(crate) async fn end_class(
+        &self,
+        room: &RoomName,
+        after_ms: u64,
+        at_ms: u64,
+    ) -> Result<(), Error> {
+        let author = self.cx.author("its class was over");
+        let ended = self.cx.change_state(|tx| {
+            let control = self.tables.controls.get(tx, room)?;
+            if control.is_some_and(|it| it.ended_ms == after_ms) {
+                let action =
+                    (self.tables).decide(tx, room, Request::EndClass { after_ms }, at_ms)?;
+                audit(tx, &author, room, &action, str::to_owned);
+            }
+            Ok(())
+        });
+        ended.await
     }
 
     /// Ends a room that is about to be removed, so that its bookings do not keep it open.

@@ -1,7 +1,10 @@
 //! Plans what room actions store, whether the operator API or an edge has decided them. The rules are in `longspan_room`.
 //! Pure. Times are Unix ms.
 
-use longspan_core::state::controls::resource::{Control, Restriction};
+use longspan_core::state::{
+    controls::resource::{Control, Restriction},
+    prepared::Prepared,
+};
 use longspan_proto::{
     control::{self, RoomAction, RoomControl, room_action::Change},
     ids::{RoomName, Tenant},
@@ -84,6 +87,7 @@ pub struct Recorded {
 pub struct Tables {
     pub(crate) controls: Collection<Control>,
     pub(crate) bookings: Collection<Booking>,
+    pub(crate) prepared: Collection<Prepared>,
     pub(super) restrictions: Collection<Restriction>,
     receipts: Collection<Receipt>,
 }
@@ -93,6 +97,7 @@ impl Tables {
         Tables {
             controls: leader.collection(),
             bookings: leader.collection(),
+            prepared: leader.collection(),
             restrictions: leader.collection(),
             receipts: leader.collection(),
         }
@@ -103,6 +108,7 @@ impl Tables {
         Tables {
             controls: Collection::detached(entries),
             bookings: Collection::detached(entries),
+            prepared: Collection::detached(entries),
             restrictions: Collection::detached(entries),
             receipts: Collection::detached(entries),
         }

@@ -12,6 +12,8 @@ pub struct Selection {
     pub room: RoomName,
     /// The stream.
     pub stream: Stream,
+    /// When its viewers' class began, Unix ms; 0: it is the room's first. A feed serves one class, because it holds past media.
+    pub class_ms: u64,
     /// Replaces the first track of its kind, if the publisher has it.
     pub rendition: Option<Track>,
     /// An audio rendition comes without video.
@@ -47,6 +49,7 @@ impl Selection {
         Selection {
             room,
             stream,
+            class_ms: 0,
             rendition: None,
             audio_alone: false,
             audio: Some(AudioCodec::Aac),

@@ -113,6 +113,15 @@ async fn bookings_are_listed_changed_and_cancelled_without_touching_the_running_
         json!({"topic": "chat", "body": "for the first"}),
     )
     .await;
+    // Neither a repeated end nor an earlier class takes it away.
+    api.post("/rooms/math/end", json!({})).await;
+    assert!(
+        welcome_with(&edge, "math", &tutor)
+            .await
+            .contains("board/agenda")
+    );
+    let earlier = json!({"room": "math", "starts_ms": week_ms - HOUR_MS});
+    assert_eq!(api.try_post("/bookings", earlier).await.0, 409);
     drop(preparing);
     backbone.run_line(&format!("class cancel {first}"));
     refused(&edge, &tutor, "room_ended").await;
@@ -188,23 +197,37 @@ async fn a_class_that_overruns_continues_until_its_teacher_ends_it() {
     let mut returned = Socket::join(&sg, "math", &anna).await.unwrap();
     say(&mut returned, None, "anna's chat").await;
 
-    api.post("/rooms/math/end", json!({})).await;
+    let playlist = async |token: &str| {
+        let url = format!("{sg}/hls/math/teacher/index.m3u8?token={token}");
+        http::get(&url).await.unwrap().status
+    };
+    eventually("it is played over HLS", async || {
+        playlist(&anna).await == 200
+    })
+    .await;
+
+    for _ in 0..2 {
+        backbone.run_line(&format!("class end {first}"));
+    }
     drop((encoder, teacher, returned));
     for next in [&ben, &chen] {
         let seen = welcome_with(&sg, "math", next).await;
         assert!(
-            !seen.contains("anna's") && !seen.contains("prepared"),
+            !seen.contains("anna") && !seen.contains("prepared"),
             "{seen}"
         );
     }
+    assert_eq!(playlist(&chen).await, 404);
     refused(&hk.http, &tutor, "room_ended").await;
     eventually("both are listed", async || {
         listed(api, "classes", "metadata").await == ["order of Decimals", "order of Fractions"]
     })
     .await;
-    let attendance = backbone.run_line(&format!("class attendance {first}"));
-    assert!(
-        attendance.contains("tutor") && attendance.contains("anna") && !attendance.contains("ben")
+    let attendance = api.get(&format!("/classes/{first}/attendance")).await;
+    let attendees = items(&attendance["participants"]).iter();
+    assert_eq!(
+        Vec::from_iter(attendees.map(|it| text(&it["identity"]))),
+        ["anna", "tutor"]
     );
     let events = api.get("/rooms/math/events").await;
     let started = &events["events"][0]["data"];

@@ -291,7 +291,11 @@ fn needs_log_later(control: &resource::Control, now_ms: u64) -> bool {
 
 /// The rooms whose users may be writing what a later part of a booked class needs.
 pub fn preparations(state: &State) -> Vec<(RoomName, Prepared)> {
-    let used = state.rooms.iter().filter(|(_, room)| room.has_sessions());
+    /// Edges have reported that an end has closed their sessions within this time, in ms.
+    const REPORTED_MS: u64 = 2_000;
+    let used = state.rooms.iter().filter(|(name, room)| {
+        room.has_sessions() && super::ended_ms(state, name) + REPORTED_MS < state.cx.now.unix_ms
+    });
     let prepared = used.filter_map(|(name, _)| Some((name.clone(), preparation(state, name)?)));
     prepared.collect()
 }
