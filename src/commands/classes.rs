@@ -9,7 +9,7 @@ use longspan_command::{Context, Kind, Outcome, Watch, fields, http::escape, outp
 use super::{
     bookings,
     changes::{Audit, with_query},
-    messages, pages, printable,
+    class_quality, messages, pages, printable,
     recordings::{keep, keep_text},
     room_events,
     usage::Period,
@@ -33,12 +33,26 @@ pub enum Verb {
         /// List the bookings that have not ended instead, the earliest first
         #[arg(long)]
         booked: bool,
+        /// List only the classes in which somebody lacked audio or video for 2 s or more, the worst first
+        #[arg(long, conflicts_with = "booked")]
+        impaired: bool,
+        /// Print CSV for Excel, with a byte order mark and readable times
+        #[arg(long, conflicts_with = "booked")]
+        excel: bool,
+        /// The time zone for --excel, such as 8 or -3.5 [default: 0]
+        #[arg(
+            long,
+            value_name = "HOURS",
+            requires = "excel",
+            allow_negative_numbers = true
+        )]
+        utc_offset: Option<f64>,
         #[command(flatten)]
         period: Period,
         /// List at most this many, up to 1000
         #[arg(long, value_name = "N", default_value_t = 100)]
         limit: usize,
-        /// List only those that are older than this class, or continue a list of bookings
+        /// Continue a list after this class or booking
         #[arg(long, value_name = "ID")]
         after: Option<String>,
         #[command(flatten)]
@@ -46,6 +60,11 @@ pub enum Verb {
     },
     /// Show a class with its usage and recordings, or its booking if nobody has joined it
     Show {
+        /// The ID, as listed by `longspan class ls`
+        id: String,
+    },
+    /// Explain how a class went, for each participant
+    Why {
         /// The ID, as listed by `longspan class ls`
         id: String,
     },
@@ -94,13 +113,19 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             room,
             tenant,
             booked,
+            impaired,
+            excel,
+            utc_offset,
             period,
             limit,
             after,
             watch,
         } => {
             let (limit, [from, to]) = (limit.to_string(), period.parameters());
+            let offset = utc_offset.map(|hours| hours.to_string());
             let query = [
+                ("impaired", impaired.then_some("true")),
+                ("utc_offset", offset.as_deref()),
                 ("room", room.as_deref()),
                 ("tenant", tenant.as_deref()),
                 ("from_ms", from.as_deref()),
@@ -112,7 +137,19 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 let path = with_query("/bookings", &query);
                 return printable::get(context, &path, watch, bookings::list).await;
             }
-            printable::get(context, &with_query("/classes", &query), watch, list).await
+            let path = with_query("/classes", &query);
+            if excel {
+                warn_of_more(&output::decode(&api.get(&path).await?)?);
+                return room_events::print_csv(
+                    &api.text(&with_query("/classes.csv", &query)).await?,
+                );
+            }
+            let render = if impaired { class_quality::list } else { list };
+            let render = |page: Classes| {
+                warn_of_more(&page);
+                render(page)
+            };
+            printable::get(context, &path, watch, render).await
         }
         Verb::Show { id } => {
             let json = match api.get(&format!("/classes/{}", escape(&id))).await {
@@ -124,6 +161,10 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             };
             let lists = ["missing_attendance", "missing_usage"];
             printable::show_whole(context.format, json, &lists, show)
+        }
+        Verb::Why { id } => {
+            let json = api.get(&format!("/classes/{}/why", escape(&id))).await?;
+            printable::show_whole(context.format, json, &["missing"], class_quality::explain)
         }
         Verb::Messages { id } => {
             let path = format!("/classes/{}/messages", escape(&id));
@@ -183,10 +224,13 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
     }
 }
 
-fn list(page: Classes) -> String {
+fn warn_of_more(page: &Classes) {
     if let Some(next) = &page.next {
-        eprintln!("longspan: there are older classes; list them with --after {next}");
+        eprintln!("longspan: there are more classes; list them with --after {next}");
     }
+}
+
+fn list(page: Classes) -> String {
     table! { class in &page.classes;
         "ID" => class.id,
         "TENANT" => class.tenant,
@@ -242,6 +286,7 @@ fn show(
         "Participant minutes" => class.participant_minutes.map(|minutes| format!("{minutes:.1}")),
         "Attendance" => class.attendance,
         "Missing attendance" => missing(missing_attendance),
+        "Quality" => class.quality.as_ref().map(class_quality::summary),
         "Usage" => usage,
         "Missing usage" => missing(missing_usage),
         "Nodes" => Some(output::join(nodes, ", ")).filter(|text| !text.is_empty()),

@@ -9,6 +9,7 @@ mod bookings;
 mod capacity;
 mod cdn;
 mod changes;
+mod class_quality;
 mod classes;
 mod configs;
 mod cost;

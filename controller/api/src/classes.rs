@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::{MissingRecords, Recording};
+use crate::{Cause, MissingRecords, Recording};
 
 /// One use of a room, from its `room.started` to its `room.ended`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -34,6 +34,64 @@ pub struct Class {
     pub participant_minutes: Option<f64>,
     /// What is known of its attendance.
     pub attendance: AttendanceState,
+    /// How it went. Absent until half a minute after its end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quality: Option<ClassQuality>,
+}
+
+/// How a class went.
+// Also part of a stored class.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ClassQuality {
+    /// The participants who lacked audio or video for at least 2 s in all. With any, the class is impaired.
+    pub impaired_participants: u32,
+    /// The longest time for which one participant lacked audio, in all.
+    pub without_audio_s: f64,
+    /// The same for video.
+    pub without_video_s: f64,
+    /// The mean of its viewers' interruptions. Impaired classes are listed by this.
+    pub mean_interrupted_s: f64,
+    /// The median of its participants' delays. Null if nobody has watched.
+    pub delay_ms: Option<u32>,
+    /// What interrupted its impaired participants most.
+    pub cause: Cause,
+    /// The link (`FROM → TO`) or node at fault. Null if it was a user's connection.
+    pub culprit: Option<String>,
+    /// False if records of a node that has served the class are missing, so that it may have been worse.
+    pub is_complete: bool,
+}
+
+/// How a class went for one participant.
+// Also part of a stored class.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ParticipantQuality {
+    /// The identity; empty for all anonymous users.
+    pub identity: String,
+    /// The role of her token. Null for a stream key.
+    pub role: Option<String>,
+    /// How long she lacked audio, of the stream that lacked most.
+    pub without_audio_s: f64,
+    /// The same for video.
+    pub without_video_s: f64,
+    /// The median time from the publisher's edge to her device, without her player's buffer. Null if she has watched nothing.
+    pub delay_ms: Option<u32>,
+    /// What interrupted her most.
+    pub cause: Cause,
+    /// The publisher, link (`FROM → TO`), node or viewer at fault.
+    pub culprit: Option<String>,
+    /// The same for people.
+    pub explanation: Option<String>,
+}
+
+/// How a class went, and why.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ClassReport {
+    /// The class, with its `quality`.
+    pub class: Class,
+    /// Its participants, the worst first; at most 200. Empty if the room's residency keeps them out of history.
+    pub participants: Vec<ParticipantQuality>,
+    /// The nodes whose records are missing.
+    pub missing: Vec<MissingRecords>,
 }
 
 string_enum! {
@@ -106,7 +164,9 @@ pub struct ClassesQuery {
     pub from_ms: Option<u64>,
     /// List only those that started before this time, Unix ms.
     pub to_ms: Option<u64>,
-    /// List only those that are older than the class with this ID.
+    /// List only the impaired ones, the worst first.
+    pub impaired: Option<bool>,
+    /// List only those that come after the class with this ID.
     pub after: Option<String>,
     /// The maximum number, 1 to 1000. Default: 100.
     pub limit: Option<usize>,

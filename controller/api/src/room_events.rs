@@ -43,6 +43,8 @@ string_enum! {
         RestreamFailed = "restream.failed",
         /// The stream has ended, or the destination was removed.
         RestreamEnded = "restream.ended",
+        /// It is known how a class went, half a minute after its end; or its figures have changed.
+        ClassAssessed = "class.assessed",
         /// Somebody has tested the webhook. Its room is `test`.
         WebhookTest = "webhook.test",
     }
@@ -95,6 +97,12 @@ pub struct RoomEventData {
     /// `edge_lost`; for a stream also `stream_stopped`. Why a room ended: `ended` or `empty`. Why a restream
     /// ended: `stream_ended` or `removed`. Why a recording or restream failed, for people.
     pub reason: Option<String>,
+    /// How the class went. Only in `class.assessed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quality: Option<crate::ClassQuality>,
+    /// The same for its participants, the worst first; at most 200.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub participants: Option<Vec<crate::ParticipantQuality>>,
     /// The recording's ID. Only in its events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recording: Option<String>,

@@ -91,7 +91,7 @@ impl Services {
         let members = Members::new(&cx, &tenants, enrolment);
         let rooms = Rooms::new(&cx);
         let webhooks = Webhooks::new(&cx, &tenants, keys.secrets());
-        let classes = Classes::new(&cx, &tenants, &erasures, &rooms);
+        let classes = Classes::new(&cx, &tenants, &erasures, &rooms, &webhooks);
         let stores = Stores::new(&cx, &board);
         let recordings = Recordings::new(
             &cx, &tenants, &erasures, &rooms, &webhooks, &classes, &stores,
@@ -180,6 +180,7 @@ impl Services {
                 webhooks::dispatch([
                     self.logs.deliveries(),
                     self.logs.redeliveries(),
+                    self.classes.deliveries(),
                     jobs.deliveries()
                 ]),
             );

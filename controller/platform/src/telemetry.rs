@@ -8,6 +8,7 @@ use longspan_core::state::query;
 use longspan_proto::{
     control::{answer::Reply, query::Request},
     ids::NodeId,
+    time::Utc,
 };
 use longspan_telemetry::{Filter, Kind, Row, block};
 use parking_lot::Mutex;
@@ -38,6 +39,18 @@ pub struct Coverage {
     pub losing_since_ms: Option<u64>,
     /// Blocks of records that could not be decoded.
     pub damaged: u32,
+}
+
+impl Coverage {
+    /// Why it lacks records from before this time, if it does.
+    pub fn gap_before(&self, to_ms: u64) -> Option<String> {
+        let losing = self.losing_since_ms.filter(|ms| *ms < to_ms);
+        let oldest = self.oldest_ms.filter(|ms| *ms > to_ms);
+        (self.error.clone())
+            .or(losing.map(|ms| format!("it cannot write records since {}", Utc(ms))))
+            .or(oldest.map(|ms| format!("its oldest record is from {}", Utc(ms))))
+            .or((self.damaged > 0).then(|| "some of its records are damaged".into()))
+    }
 }
 
 impl Backbone {

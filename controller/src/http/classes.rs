@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use axum::{Json, response::Response};
 use longspan_api::{
-    Attendance, ClassDetails, ClassPath, ClassRetention, ClassRetentionRequest, Classes,
-    ClassesQuery, RoomMessages, SequenceQuery, TenantQuery, TimeZoneQuery,
+    Attendance, ClassDetails, ClassPath, ClassReport, ClassRetention, ClassRetentionRequest,
+    Classes, ClassesQuery, RoomMessages, SequenceQuery, TenantQuery, TimeZoneQuery,
 };
 use longspan_store::archive;
 
 use super::{
     Failure, Reply,
     auth::Call,
-    input::{Body, Path, Query, seconds},
+    csv::{spreadsheet, spreadsheet_text, spreadsheet_time},
+    input::{Body, Path, Query, seconds, within},
     page::Paging,
     recordings::CENTURY,
     room_events::attendance_for_excel,
@@ -31,8 +32,70 @@ pub async fn list_classes(
     let room = query.room.map(|room| app.room(&room, tenant)).transpose()?;
     let scope = archive::Query::of(app.tenant_filter(tenant)?.as_ref(), room.as_ref());
     let (services, period) = (app.services()?, (query.from_ms, query.to_ms));
-    let classes = (services.classes).list(scope, period, paging.after.as_deref(), paging.limit()?);
-    Ok(Json(classes.await?))
+    let (classes, after, limit) = (&services.classes, paging.after.as_deref(), paging.limit()?);
+    Ok(Json(match query.impaired {
+        Some(true) => classes.list_impaired(scope, period, after, limit).await?,
+        _ => classes.list(scope, period, after, limit).await?,
+    }))
+}
+
+/// Get one page of classes as a file for Excel
+#[utoipa::path(get, path = "/classes.csv", params(ClassesQuery, TimeZoneQuery),
+    responses((status = OK, content((String = "text/csv")))))]
+pub async fn list_classes_csv(
+    app: Call,
+    paging: Paging,
+    query: Query<ClassesQuery>,
+    Query(zone): Query<TimeZoneQuery>,
+) -> Result<Response, Failure> {
+    let hours = within("utc_offset", zone.utc_offset.unwrap_or(0.0), -12.0..=14.0)?;
+    let time = |at_ms: u64| spreadsheet_time(at_ms.saturating_add_signed((hours * 3.6e6) as i64));
+    let text = |text: &Option<String>| spreadsheet_text(text.as_deref().unwrap_or_default());
+    let mut csv = format!(
+        "Class,Tenant,Room,Title,Metadata,Started (UTC{hours:+}),Ended (UTC{hours:+}),Participants,Impaired participants,\
+         Seconds without audio,Seconds without video,Mean seconds interrupted,Delay (ms),Cause,Culprit,Complete\r\n"
+    );
+    for class in list_classes(app, paging, query).await?.0.classes {
+        let cells = [
+            class.id,
+            spreadsheet_text(&class.tenant),
+            spreadsheet_text(&class.room),
+            text(&class.title),
+            text(&class.metadata),
+            time(class.started_ms),
+            class.ended_ms.map(time).unwrap_or_default(),
+            class
+                .participants
+                .map(|it| it.to_string())
+                .unwrap_or_default(),
+        ];
+        let figures = class.quality.map(|it| {
+            [
+                it.impaired_participants.to_string(),
+                it.without_audio_s.to_string(),
+                it.without_video_s.to_string(),
+                it.mean_interrupted_s.to_string(),
+                it.delay_ms.map(|ms| ms.to_string()).unwrap_or_default(),
+                it.cause.to_string(),
+                text(&it.culprit),
+                it.is_complete.to_string(),
+            ]
+        });
+        csv.extend([
+            &[cells, figures.unwrap_or_default()].concat().join(","),
+            "\r\n",
+        ]);
+    }
+    Ok(spreadsheet(&csv))
+}
+
+/// Get how a class went, for each participant
+#[utoipa::path(get, path = "/classes/{id}/why", params(ClassPath), responses((status = OK, body = ClassReport)))]
+pub async fn get_class_report(app: Call, path: Path<ClassPath>) -> Reply<ClassReport> {
+    let services = app.services()?;
+    Ok(Json(
+        services.classes.report(&path.id, app.own_tenant()).await?,
+    ))
 }
 
 /// Get a class with its recordings and usage

@@ -162,22 +162,11 @@ fn missing(
         .filter(|(_, it)| it.kind() == Some(Kind::Lost));
     let lost: Vec<_> = lost.collect();
     let reason = |it: &Coverage| {
-        let losing = it
-            .losing_since_ms
-            .filter(|since_ms| *since_ms < filter.to_ms);
         let lost = lost.iter().find(|(node, _)| *node == it.node.id);
-        let oldest = it.oldest_ms.filter(|oldest_ms| *oldest_ms > filter.to_ms);
-        (it.error.clone())
-            .or(losing.map(|ms| format!("it cannot write records since {}", Utc(ms))))
-            .or(lost.map(|(_, it)| {
-                format!(
-                    "it lost its records from {} to {}",
-                    Utc(it.start_ms()),
-                    Utc(it.at_ms)
-                )
-            }))
-            .or(oldest.map(|ms| format!("its oldest record is from {}", Utc(ms))))
-            .or((it.damaged > 0).then(|| "some of its records are damaged".into()))
+        it.gap_before(filter.to_ms).or(lost.map(|(_, it)| {
+            let (from, to) = (Utc(it.start_ms()), Utc(it.at_ms));
+            format!("it lost its records from {from} to {to}")
+        }))
     };
     let mut named = BTreeSet::new();
     let reasons = coverage

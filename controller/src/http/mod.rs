@@ -323,7 +323,9 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
         ]),
         ("history", all![
             classes::list_classes => READ_TENANT,
+            classes::list_classes_csv => READ_TENANT,
             classes::get_class => READ_TENANT,
+            classes::get_class_report => READ_TENANT,
             classes::get_class_attendance => READ_TENANT,
             classes::get_class_attendance_csv => READ_TENANT,
             classes::list_class_messages => OPERATE_TENANT,

@@ -29,6 +29,7 @@ const UNAUDITED_KINDS: &[&str] = &[
     "generation floor",
     "class",
     "attendance",
+    "class report",
     "usage of a day",
     "recording directory",
     "retention clock",

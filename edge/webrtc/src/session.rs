@@ -226,6 +226,11 @@ impl Session {
         self.absent_until.is_some_and(|until| until <= now)
     }
 
+    /// How long the client has sent nothing.
+    pub(super) fn silence(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.heard)
+    }
+
     /// An address at which the client has just proven to be: only its messages are answered.
     pub(super) fn take_client_address(&mut self) -> Option<SocketAddr> {
         self.client_address.take()

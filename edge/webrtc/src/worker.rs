@@ -437,7 +437,7 @@ impl Worker {
         self.routes.remove(id);
         for (stream, attached) in &running.streams {
             if running.session.has_timed_out(Instant::now()) {
-                attached.meter.log().set_end("timeout");
+                (attached.meter.log()).time_out(running.session.silence(Instant::now()));
             }
             self.stop_feed(id, *stream, attached);
         }

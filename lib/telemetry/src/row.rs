@@ -184,6 +184,14 @@ pub struct Session {
     #[prost(uint32, tag = "20")]
     #[serde(skip_serializing_if = "is_zero")]
     pub behind_ms: u32,
+    /// The role of its token; empty for a stream key or an anonymous user.
+    #[prost(string, tag = "21")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub role: String,
+    /// With the end `timeout`: for how long the client had been silent.
+    #[prost(uint32, tag = "22")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub silent_ms: u32,
 }
 
 fn is_zero<T: Default + PartialEq>(count: &T) -> bool {

@@ -13,6 +13,8 @@ use longspan_telemetry::{Body, Failover, Feed, Link, Lost, Node, Player, Row, Se
 pub(super) struct Seen<'a, T> {
     pub node: &'a str,
     pub span: Range<u64>,
+    /// Its span was cut where its viewer left without a word. Its counts include the time after that.
+    pub is_cut: bool,
     body: &'a T,
 }
 
@@ -71,10 +73,13 @@ impl<'a> Index<'a> {
             body: &'a T,
         ) {
             let (node, span) = (node.as_str(), record.start_ms()..record.at_ms);
-            table
-                .entry(key)
-                .or_default()
-                .push(Seen { node, span, body });
+            let seen = Seen {
+                node,
+                span,
+                is_cut: false,
+                body,
+            };
+            table.entry(key).or_default().push(seen);
         }
         let mut sorted: Vec<_> = records.iter().collect();
         sorted.sort_by_key(|(_, record)| record.at_ms);
@@ -98,6 +103,7 @@ impl<'a> Index<'a> {
                 _ => {}
             }
         }
+        index.sessions.values_mut().for_each(cut_at_departures);
         for (ends, used) in nets {
             index
                 .links
@@ -113,6 +119,26 @@ impl<'a> Index<'a> {
         let names = self.sessions.keys().chain(self.players.keys());
         names.copied().collect::<BTreeSet<_>>().into_iter()
     }
+}
+
+/// Ends a viewer's sessions where she was last heard. An edge goes on sending to a closed tab until its timeout.
+fn cut_at_departures(sessions: &mut Vec<Seen<Session>>) {
+    let timed_out = sessions.iter().filter(|it| it.silent_ms > 0);
+    let departures: BTreeMap<_, _> = timed_out
+        .map(|it| {
+            (
+                (it.node, it.id),
+                it.span.end.saturating_sub(it.silent_ms.into()),
+            )
+        })
+        .collect();
+    sessions.retain_mut(|it| match departures.get(&(it.node, it.id)) {
+        Some(&left_ms) if left_ms < it.span.end => {
+            (it.span.end, it.is_cut) = (left_ms, true);
+            it.span.start < left_ms
+        }
+        _ => true,
+    });
 }
 
 /// The links of a path.

@@ -2,13 +2,14 @@
 //!
 //! * `index`: sorts the records by what they describe; `describe`: says what one shows.
 //! * `path`: finds what interrupted a stream on its way to an edge; `viewer`: adds a viewer's own part.
-//! * `timeline`: the same records as lanes.
+//! * `timeline`: the same records as lanes. [`quality`]: the figures that are kept of a class.
 //! * [`link_history`]: one link over time.
 
 mod describe;
 mod index;
 pub mod link_history;
 mod path;
+pub mod quality;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -36,9 +37,19 @@ struct Finding {
     span: Range<u64>,
     /// How long it interrupted the stream. 0: it need not have been noticed.
     lost_ms: u64,
+    /// What it interrupted.
+    media: Media,
     /// Completes "… was interrupted: ".
     phrase: String,
     evidence: Vec<Evidence>,
+}
+
+/// The tracks of a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Media {
+    Both,
+    Audio,
+    Video,
 }
 
 /// The longest finding of the culprit that interrupted most, with the span of all of that culprit's.
@@ -64,11 +75,7 @@ fn main_finding<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Option<F
 /// Explains the playback of one `member`, or of all, from the records of one room and of the nodes on its paths.
 pub fn diagnose(records: &[(NodeId, Row)], window: Range<u64>, member: Option<&str>) -> Diagnosis {
     let index = Index::new(records);
-    let paths = index
-        .feeds
-        .keys()
-        .map(|key| (*key, path::findings(&index, *key)));
-    let paths: BTreeMap<_, _> = paths.collect();
+    let paths = path::all_findings(&index);
     let names = index
         .members()
         .filter(|it| member.is_none_or(|member| member == *it));

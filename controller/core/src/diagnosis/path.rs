@@ -4,13 +4,16 @@
 //! path. So each of the stream's records gets one explanation, the first of: an edge at either end, the publisher, a
 //! failover, a relay, a link. What began after that record is not its cause.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use longspan_api::{Cause, Evidence, Level};
 use longspan_telemetry::{Failover, Feed, Link, Node, STALL_MS};
 
 use super::{
-    Finding,
+    Finding, Media,
     describe::{
         Describe, gap_ms, is_full, is_noticed, is_stopped, link_state, lost_ms, name, seconds,
     },
@@ -29,8 +32,16 @@ const SLOWER_MS: f32 = 50.0;
 const DELAY_JUMP_MS: f32 = 200.0;
 const BRIEFLY_DOWN_MS: u32 = 1_000;
 
-/// The findings for one stream at one edge.
-pub(super) fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
+/// A publisher that has closed its stream for longer than this, in ms, has taken a break.
+const BREAK_MS: u64 = 30_000;
+
+/// The findings by edge and stream.
+pub(super) fn all_findings<'a>(index: &Index<'a>) -> BTreeMap<Pair<'a>, Vec<Finding>> {
+    let keys = index.feeds.keys();
+    keys.map(|key| (*key, findings(index, *key))).collect()
+}
+
+fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
     let feeds = rows(&index.feeds, key);
     let ages = feeds.iter().filter(|it| it.age_ms > 0).map(|it| it.age_ms);
     let usual_age_ms = ages.min().unwrap_or(0);
@@ -83,11 +94,14 @@ fn publisher_ends<'a>(index: &Index<'a>, stream: &'a str) -> Vec<Finding> {
             .min()
             .unwrap_or(0)
             .max(last.span.end);
+        let away_ms = back_ms - last.span.end;
+        let is_break = last.end == "closed" && away_ms > BREAK_MS;
         Finding {
             cause: Cause::Publisher,
             culprit: Some(last.member.clone()),
             span: last.span.end..back_ms,
-            lost_ms: back_ms - last.span.end,
+            lost_ms: if is_break { 0 } else { away_ms },
+            media: Media::Both,
             phrase: format!(
                 "the publisher, {}, was disconnected ({})",
                 name(&last.member),
@@ -157,8 +171,22 @@ impl<'i, 'a> Span<'i, 'a> {
             culprit: Some(culprit.to_owned()),
             span: self.feed.span.clone(),
             lost_ms,
+            media: self.media(lost_ms),
             phrase,
             evidence: [seen].into_iter().chain(own).collect(),
+        }
+    }
+
+    /// What an interruption of this length concerned.
+    fn media(&self, lost_ms: u64) -> Media {
+        let lacks = |ms: u32| 2 * u64::from(ms.max(self.feed.stalled_ms)) >= lost_ms;
+        match (
+            lacks(self.feed.audio_lost_ms),
+            lacks(self.feed.video_lost_ms),
+        ) {
+            (true, false) => Media::Audio,
+            (false, true) => Media::Video,
+            _ => Media::Both,
         }
     }
 
@@ -227,34 +255,27 @@ impl<'i, 'a> Span<'i, 'a> {
         let stalled_ms: u64 = near.iter().map(|it| u64::from(gap_ms(it))).sum();
         self.is_explained_by(stalled_ms).then(|| {
             let (who, edge) = (name(&worst.member), worst.node);
-            let phrase = match (
-                worst.video_stalled_ms >= worst.audio_stalled_ms,
-                gap_ms(worst),
-            ) {
-                (_, gap_ms) if gap_ms / 2 < worst.stalled_ms => {
-let advice = match worst.protocol.starts_with("rtmp") { true => "; WHIP copes better with packet loss than RTMP", false => "" };
-                    format!(
-                        "too little arrived at {edge} from the publisher, {who} (uplink or encoder{advice})"
-                    )
-                }
-                (true, _) => {
-                    format!("the publisher, {who}, sent audio but no video (camera or encoder)")
-                }
-                (false, _) => {
-                    format!("the publisher, {who}, sent video but no audio (microphone or encoder)")
-                }
+            let (media, phrase) = if gap_ms(worst) / 2 < worst.stalled_ms {
+                let advice = match worst.protocol.starts_with("rtmp") {
+                    true => "; WHIP copes better with packet loss than RTMP",
+                    false => "",
+                };
+                let what = format!("too little arrived at {edge} from the publisher, {who}");
+                (Media::Both, format!("{what} (uplink or encoder{advice})"))
+            } else if worst.video_stalled_ms >= worst.audio_stalled_ms {
+                let what = "sent audio but no video (camera or encoder)";
+                (Media::Video, format!("the publisher, {who}, {what}"))
+            } else {
+                let what = "sent video but no audio (microphone or encoder)";
+                (Media::Audio, format!("the publisher, {who}, {what}"))
             };
             let lost_ms = near
                 .iter()
                 .map(|it| self.lost_by(&it.span, gap_ms(it)))
                 .max();
-            self.finding(
-                Cause::Publisher,
-                &worst.member,
-                lost_ms.unwrap_or(0),
-                phrase,
-                worst.evidence(),
-            )
+            let (lost_ms, seen) = (lost_ms.unwrap_or(0), worst.evidence());
+            let finding = self.finding(Cause::Publisher, &worst.member, lost_ms, phrase, seen);
+            Finding { media, ..finding }
         })
     }
 
@@ -395,7 +416,28 @@ let advice = match worst.protocol.starts_with("rtmp") { true => "; WHIP copes be
             format!("degraded ({})", link_state(link))
         };
         let phrase = format!("the link {culprit} on {} was {state}", link.net);
-        self.finding(Cause::Link, &culprit, lost_ms, phrase, link.evidence())
+        let mut finding = self.finding(Cause::Link, &culprit, lost_ms, phrase, link.evidence());
+        if let Some(cut) = self.bypassed().filter(|_| link.down_ms < BRIEFLY_DOWN_MS) {
+            let ends = format!("{} → {}", cut.from, cut.node);
+            finding.phrase = format!(
+                "the link {ends} was down, and on the detour {}",
+                finding.phrase
+            );
+            finding.culprit = Some(ends);
+            finding.evidence.push(cut.evidence());
+        }
+        finding
+    }
+
+    /// A link that was down, and would have made the path shorter.
+    fn bypassed(&self) -> Option<&'i Seen<'a, Link>> {
+        let path = &self.feed.body().path;
+        let shortcuts = path.iter().enumerate().flat_map(|(at, from)| {
+            (path.iter().skip(at + 2)).map(move |to| (from.as_str(), to.as_str()))
+        });
+        let links = shortcuts.flat_map(|ends| rows(&self.index.links, ends));
+        let down = links.filter(|it| it.down_ms >= BRIEFLY_DOWN_MS && self.is_near(&it.span));
+        down.max_by_key(|it| it.down_ms)
     }
 
     fn unknown(&self) -> Option<Finding> {
@@ -412,6 +454,7 @@ let advice = match worst.protocol.starts_with("rtmp") { true => "; WHIP copes be
             culprit: None,
             span: self.feed.span.clone(),
             lost_ms: self.lost_ms,
+            media: self.media(self.lost_ms),
             phrase: format!(
                 "{what} arrived at {} for {stalled}, and no record shows why",
                 self.feed.node

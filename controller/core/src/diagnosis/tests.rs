@@ -4,7 +4,7 @@ use longspan_api::{Cause, Diagnosis, LaneKind, Level};
 use longspan_proto::ids::NodeId;
 use longspan_telemetry::{Body, Failover, Feed, Link, Lost, Node, Player, Row, Session, Traffic};
 
-use super::{diagnose, link_history::Points};
+use super::{diagnose, link_history::Points, quality::Assessment};
 
 /// 30 s of a stream over `origin → relay → edge` to anna and ben. `change` edits the records of the middle 10 s.
 fn lesson(member: Option<&str>, change: impl Fn(&str, &mut Body)) -> Diagnosis {
@@ -99,6 +99,97 @@ fn a_viewer_is_not_interrupted_before_it_came_or_after_it_left() {
     }
     let anna = &diagnose(&records, 0..30_000, Some("anna")).members[0];
     assert_eq!((anna.watched_ms, anna.interrupted_ms), (15_000, 15_000));
+}
+
+#[test]
+fn a_closed_tab_has_left_when_it_was_last_heard() {
+    let why = lesson_with(Some("anna"), |at_ms, _, body| {
+        if let (Body::Session(it), 20_000..) = (body, at_ms) {
+            it.loss = Some(1.0);
+            it.silent_ms = if at_ms == 30_000 { 18_000 } else { 0 };
+        }
+    });
+    assert_eq!(
+        (why.cause, why.members[0].watched_ms),
+        (Cause::None, 12_000)
+    );
+}
+
+#[test]
+fn a_cut_link_is_named_with_its_lossy_detour() {
+    let why = lesson(Some("anna"), |_, body| match body {
+        Body::Link(it) if it.net == "internet" => it.loss = 0.3,
+        Body::Link(it) => (it.from, it.down_ms) = ("origin".into(), 10_000),
+        Body::Feed(it) => it.video_lost_ms = 4_000,
+        _ => {}
+    });
+    assert_eq!(why.culprit.as_deref(), Some("origin → edge"));
+    assert!(
+        why.summary.contains("on the detour the link relay → edge"),
+        "{}",
+        why.summary
+    );
+}
+
+#[test]
+fn a_break_of_the_publisher_is_no_interruption() {
+    for (end, back_ms, cause) in [
+        ("closed", 15_000, Cause::Publisher),
+        ("closed", 60_000, Cause::None),
+        ("timeout", 60_000, Cause::Publisher),
+    ] {
+        let mut records = records(|_, _, _| {});
+        for (_, row) in &mut records {
+            match (&mut row.body, row.at_ms) {
+                (Some(Body::Publisher(it)), 10_000) => it.end = end.into(),
+                (Some(Body::Publisher(_)), _) => row.at_ms += back_ms - 10_000,
+                _ => {}
+            }
+        }
+        assert_eq!(
+            diagnose(&records, 0..90_000, None).cause,
+            cause,
+            "{end} until {back_ms}"
+        );
+    }
+}
+
+#[test]
+fn an_assessment_tells_audio_from_video_and_names_users_only_in_their_own_rows() {
+    let records = records(|at_ms, _, body| match (body, at_ms) {
+        (Body::Publisher(it), 20_000) => (it.role, it.video_stalled_ms) = ("teacher".into(), 4_000),
+        (Body::Session(it), _) => {
+            (it.path, it.age_ms, it.rtt_ms) = (vec!["edge".into()], 80, Some(40))
+        }
+        _ => {}
+    });
+    let mut assessment = Assessment::default();
+    assessment.add(&records);
+    assessment.add(&records);
+    let (class, participants) = assessment.finish();
+    assert_eq!(
+        (class.impaired_participants, class.cause, class.culprit),
+        (2, Cause::Publisher, None)
+    );
+    assert_eq!(
+        (
+            class.without_audio_s,
+            class.without_video_s,
+            class.mean_interrupted_s
+        ),
+        (0.0, 8.0, 8.0)
+    );
+    let [anna, _, teacher] = &participants[..] else {
+        panic!("{participants:?}")
+    };
+    assert_eq!(
+        (anna.delay_ms, anna.culprit.as_deref()),
+        (Some(100), Some("teacher"))
+    );
+    assert_eq!(
+        (teacher.role.as_deref(), &teacher.cause),
+        (Some("teacher"), &Cause::None)
+    );
 }
 
 #[test]

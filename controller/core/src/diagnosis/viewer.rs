@@ -9,7 +9,7 @@ use longspan_api::{Cause, Evidence, Level, MemberQuality};
 use longspan_telemetry::{Player, STALL_MS, Session};
 
 use super::{
-    Finding,
+    Finding, Media,
     describe::{Describe, name},
     index::{Index, Pair, Seen, is_near, rows},
     main_finding,
@@ -26,6 +26,8 @@ const SEAM_MS: u64 = 500;
 
 pub(super) struct Viewer<'a> {
     pub quality: MemberQuality,
+    /// How long it lacked audio, and video, of the stream that lacked most.
+    pub lacked_ms: [u64; 2],
     pub findings: Vec<Finding>,
     /// The edges and streams that it watched.
     pub feeds: BTreeSet<Pair<'a>>,
@@ -45,7 +47,7 @@ impl<'a> Viewer<'a> {
             .iter()
             .map(|it| it.1)
             .chain(players.iter().map(|it| &*it.body().stream));
-        let (mut findings, mut interrupted_ms) = (Vec::new(), 0);
+        let (mut findings, mut interrupted_ms, mut lacked_ms) = (Vec::new(), 0, [0; 2]);
         for stream in streams.collect::<BTreeSet<_>>() {
             let sessions: Vec<_> = sessions.iter().filter(|it| it.stream == stream).collect();
             let mut own = Vec::new();
@@ -81,6 +83,16 @@ impl<'a> Viewer<'a> {
                 .collect();
             own.extend(unexplained);
             interrupted_ms += own.iter().map(|it| it.lost_ms).sum::<u64>().max(frozen_ms);
+            for (at, spared) in [Media::Video, Media::Audio].into_iter().enumerate() {
+                let mut arrivals = (feeds.iter().filter(|it| it.1 == stream))
+                    .flat_map(|feed| rows(&index.feeds, *feed))
+                    .map(|feed| feed.playtimes().map(|times| times != [0; 3]));
+                let is_absent =
+                    arrivals.clone().any(|has| has[1 - at]) && !arrivals.any(|has| has[at]);
+                let lacked = own.iter().filter(|it| it.media != spared && !is_absent);
+                lacked_ms[at] = lacked_ms[at].max(lacked.map(|it| it.lost_ms).sum());
+            }
+            lacked_ms[1] = lacked_ms[1].max(frozen_ms);
             findings.extend(own);
         }
         let main = main_finding(&findings);
@@ -100,6 +112,7 @@ impl<'a> Viewer<'a> {
         };
         Viewer {
             quality,
+            lacked_ms,
             findings,
             feeds,
         }
@@ -152,6 +165,7 @@ fn connection<'a>(
         matches!(it.cause, Cause::Overload | Cause::Stopped) && it.lost_ms > 0 && is_now(&it.span)
     };
     let lost_ms = match session.level() {
+        _ if session.is_cut => return None,
         Level::Failed if !path.iter().any(is_overload) => {
             u64::from(session.stalled_ms).max(behind_ms).max(STALL_MS)
         }
@@ -165,6 +179,11 @@ fn connection<'a>(
         culprit: Some(session.member.clone()),
         span: session.span.clone(),
         lost_ms,
+        // A viewer that is too slow loses its video first.
+        media: match session.dropped_frames > 0 && session.stalled_ms == 0 && behind_ms == 0 {
+            true => Media::Video,
+            false => Media::Both,
+        },
         phrase: format!("the connection between {who} and {edge} did not keep up"),
         evidence: vec![session.evidence()],
     };
@@ -207,6 +226,7 @@ fn restart<'a>(
         culprit: Some(edge.to_owned()),
         span: from_ms..to_ms,
         lost_ms: to_ms - from_ms,
+        media: Media::Both,
         phrase: format!(
             "{edge} was restarted, which disconnected {}",
             name(&session.member)
@@ -278,6 +298,11 @@ fn freeze<'a>(
         culprit,
         span: player.span.clone(),
         lost_ms,
+        // Only WebRTC plays its audio while the video is frozen.
+        media: match player.transport == "webrtc" && player.moves == 0 {
+            true => Media::Video,
+            false => Media::Both,
+        },
         phrase,
         evidence: [seen].into_iter().chain(feed.map(Seen::evidence)).collect(),
     })

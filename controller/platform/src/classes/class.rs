@@ -16,6 +16,8 @@ use crate::secrets::hashed;
 pub const PREFIX: &str = "cls-";
 /// The label of the classes that are running, or wait for their usage or for a node.
 pub const LIVE: &str = "live";
+/// The `action` by which the archive finds the impaired ones.
+pub const IMPAIRED: &str = "impaired";
 
 /// Ten days of 5,000 classes.
 pub const CLASSES: Pool = Pool {
@@ -90,6 +92,9 @@ pub struct End {
     pub is_complete: bool,
     /// Its traffic.
     pub usage: Option<ClassUsage>,
+    /// How it went.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quality: Option<api::ClassQuality>,
     /// Its usage is measured, and it waits for no node.
     pub is_settled: bool,
     /// The edges and relays that have served it.
@@ -148,6 +153,11 @@ impl Class {
         class_id(&self.name(), self.started_ms)
     }
 
+    /// How it went, once that is known.
+    pub(super) fn quality(&self) -> Option<&api::ClassQuality> {
+        self.end.as_ref()?.quality.as_ref()
+    }
+
     /// What users know it by.
     pub(crate) fn label(&self) -> Label {
         self.booking.clone().unwrap_or_else(|| Label {
@@ -183,6 +193,7 @@ impl Class {
             end_reason: end.map(|end| end.reason.clone()),
             participants: end.map(|end| end.participants),
             participant_minutes: end.map(|end| (end.participant_ms / 60) as f64 / 1e3),
+            quality: end.and_then(|end| end.quality.clone()),
             attendance: match end {
                 None => AttendanceState::Live,
                 Some(_) if self.is_confined => AttendanceState::Confined,
@@ -209,12 +220,16 @@ impl Historic for Class {
     const IS_OWNED: bool = true;
 
     fn columns(&self, id: &String) -> Columns {
+        let is_impaired = self
+            .quality()
+            .is_some_and(|it| it.impaired_participants > 0);
         Columns {
             id: id.clone(),
             tenant: self.tenant.to_string(),
             room: self.room.to_string(),
             from_ms: self.started_ms,
             to_ms: self.end.as_ref().map_or(u64::MAX, |end| end.at_ms),
+            action: if is_impaired { IMPAIRED } else { "" }.into(),
             label: (self.booking.as_ref()).map_or_else(String::new, |it| it.id.clone()),
             ..Columns::default()
         }

@@ -3,13 +3,16 @@
 //! * `class`: what is stored; [`register`]: adds up attendance.
 //! * `collect`: makes classes of the journals' events; `details`: answers requests; `attended`: who was in which.
 //! * `settle`: waits for the nodes that have served a class; `absence`: which are missing; `usage`: adds their traffic.
+//! * `assess`: finds how a class went; `report`: what is stored of that.
 
 mod absence;
+mod assess;
 pub(crate) mod attended;
 pub mod class;
 mod collect;
 mod details;
 pub mod register;
+mod report;
 mod settle;
 mod usage;
 mod visits;
@@ -27,8 +30,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 pub(crate) use self::class::class_id;
-use self::class::{Attendance, Class, LIVE, Label, PREFIX, Visitor};
 pub(crate) use self::collect::CURSOR;
+use self::{
+    class::{Attendance, Class, IMPAIRED, LIVE, Label, PREFIX, Visitor},
+    report::Report,
+};
 use crate::{
     Error,
     bookings::booking::{self, Booking},
@@ -36,10 +42,13 @@ use crate::{
     erasures::Erasures,
     rooms::Rooms,
     tenants::Tenants,
+    webhooks::Webhooks,
 };
 
 /// How long classes are kept by default, in ms: a school year and the holidays after it.
 const KEEP_MS: u64 = 400 * 24 * 3_600_000;
+// limit: impaired classes in one list | connection | The list is refused
+const MAX_IMPAIRED: usize = 20_000;
 /// How often retention is applied.
 const SWEEP: Duration = Duration::from_secs(60);
 
@@ -67,6 +76,8 @@ pub struct Classes {
     erasures: Erasures,
     all: Shelf<Class>,
     attendance: Shelf<Attendance>,
+    reports: Shelf<Report>,
+    webhooks: Webhooks,
     keep: Collection<Keep>,
     bookings: Collection<Booking>,
 }
@@ -77,6 +88,7 @@ impl Classes {
         tenants: &Tenants,
         erasures: &Erasures,
         rooms: &Rooms,
+        webhooks: &Webhooks,
     ) -> Classes {
         Classes {
             cx: cx.clone(),
@@ -84,6 +96,8 @@ impl Classes {
             erasures: erasures.clone(),
             all: cx.archive.shelf(),
             attendance: cx.archive.shelf(),
+            reports: cx.archive.shelf(),
+            webhooks: webhooks.clone(),
             keep: cx.leader.collection(),
             bookings: rooms.tables.bookings.clone(),
         }
@@ -119,6 +133,64 @@ impl Classes {
             .map(|(_, class)| class.view(&retention))
             .collect();
         Ok(api::Classes { classes, next })
+    }
+
+    /// One page of the impaired classes of a scope that started within a period, the worst first.
+    pub async fn list_impaired(
+        &self,
+        scope: Query,
+        (from_ms, to_ms): (Option<u64>, Option<u64>),
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<api::Classes, Error> {
+        let [first, below] =
+            [from_ms, to_ms].map(|at_ms| at_ms.map(|at_ms| time_id(PREFIX, at_ms)));
+        let query = Query {
+            first: first.unwrap_or_default(),
+            action: IMPAIRED.into(),
+            ..scope.below(below.as_deref())
+        };
+        let mut found = self.all.list(query, MAX_IMPAIRED + 1, |_| true).await?;
+        if found.len() > MAX_IMPAIRED {
+            let why = format!(
+                "more than {MAX_IMPAIRED} classes were impaired in that time; request a shorter one"
+            );
+            return Err(Error::Refused(why));
+        }
+        let mean_s = |class: &Class| class.quality().map_or(0.0, |it| it.mean_interrupted_s);
+        found.sort_by(|a, b| mean_s(&b.1).total_cmp(&mean_s(&a.1)));
+        if let Some(after) = after {
+            let at = found.iter().position(|(_, it)| it.label().id == after);
+            let unlisted = || Error::Invalid("after must be a class of this list".into());
+            found.drain(..=at.ok_or_else(unlisted)?);
+        }
+        let Page { items, next } = Page::new(found, limit, false, |(_, it)| it.label().id);
+        let retention = self.retention().await?;
+        let classes = items.iter().map(|(_, it)| it.view(&retention)).collect();
+        Ok(api::Classes { classes, next })
+    }
+
+    /// How a class of this tenant, or of any, went.
+    pub async fn report(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+    ) -> Result<api::ClassReport, Error> {
+        let class = self.find(id, tenant).await?;
+        let Some(report) = self.reports.find(&class.id(), &class.tenant).await? else {
+            let why = match &class.end {
+                None => "it is running; room why explains its last minutes",
+                Some(end) if end.usage.is_none() => "that comes half a minute after its end",
+                Some(end) if end.quality.is_none() => "it ended before the backbone kept any",
+                Some(_) => "it was deleted when the store reached its limit of history",
+            };
+            return Err(Error::Refused(format!("class {id} has no report: {why}")));
+        };
+        Ok(api::ClassReport {
+            class: class.view(&self.retention().await?),
+            participants: report.participants.clone(),
+            missing: report.missing.clone(),
+        })
     }
 
     /// The nodes that have served the finished classes of this time, in a tenant or a room.
@@ -340,7 +412,8 @@ impl Classes {
         // Neither waits for the other's database.
         let classes = self.all.delete_expired(&retention, now_ms).await;
         let attendance = self.attendance.delete_expired(&retention, now_ms).await;
-        Ok(classes.and(attendance)?)
+        let reports = self.reports.delete_expired(&retention, now_ms).await;
+        Ok(classes.and(attendance).and(reports)?)
     }
 
     /// The classes that are running or wait for nodes, the oldest first.

@@ -48,6 +48,7 @@ impl Classes {
             }
         }
         for classes in new.chunks(2 * BULK).chain(repeated.chunks(2 * BULK)) {
+            self.assess(classes).await?;
             self.measure(classes).await?;
         }
         // A node that has joined meanwhile must not be taken for removed.

@@ -9,5 +9,7 @@ mod reconciler;
 pub use self::reconciler::Absent;
 pub(crate) use self::{
     board::Board,
-    reconciler::{AnyFeature, Feature, NEW_LEADER, Outcome, Reconciler, Round, WORKING, Work},
+    reconciler::{
+        AnyFeature, Feature, NEW_LEADER, Outcome, Reconciler, Round, WORKING, Work, due_deliveries,
+    },
 };

@@ -227,17 +227,12 @@ impl<F: Feature> AnyFeature for F {
     }
 
     fn deliveries<'a>(&'a self, cx: &'a Context, webhooks: &'a Webhooks) -> Vec<Delivery<'a>> {
-        let (table, mut due) = (self.collection().view(), Vec::new());
-        for (id, work) in table.iter().flat_map(|table| table.find(WORKING)) {
-            for webhook in work.events().into_iter().flat_map(|(_, waiting)| waiting) {
-                due.push(Delivery {
-                    webhook: webhook.clone(),
-                    subject: id.clone(),
-                    run: deliver(self, cx, webhooks, id.clone(), webhook.clone()).boxed(),
-                });
-            }
-        }
-        due
+        due_deliveries(
+            self.collection(),
+            |tx, work| self.save(tx, work),
+            cx,
+            webhooks,
+        )
     }
 
     fn clear_gauges(&self) {
@@ -304,21 +299,42 @@ async fn step<F: Feature>(
     }
 }
 
+/// The deliveries of the events that a collection's resources hold.
+pub(crate) fn due_deliveries<'a, W: Work>(
+    all: &'a Collection<W>,
+    save: impl Fn(&mut Transaction, &W) -> Result<(), Error> + Copy + Send + Sync + 'a,
+    cx: &'a Context,
+    webhooks: &'a Webhooks,
+) -> Vec<Delivery<'a>> {
+    let (table, mut due) = (all.view(), Vec::new());
+    for (id, work) in table.iter().flat_map(|table| table.find(WORKING)) {
+        for webhook in work.events().into_iter().flat_map(|(_, waiting)| waiting) {
+            due.push(Delivery {
+                webhook: webhook.clone(),
+                subject: id.clone(),
+                run: deliver(all, save, cx, webhooks, id.clone(), webhook.clone()).boxed(),
+            });
+        }
+    }
+    due
+}
+
 /// Sends a webhook the events of a resource until it has all of them.
-async fn deliver<F: Feature>(
-    feature: &F,
+async fn deliver<W: Work>(
+    all: &Collection<W>,
+    save: impl Fn(&mut Transaction, &W) -> Result<(), Error> + Sync,
     cx: &Context,
     webhooks: &Webhooks,
     id: String,
     webhook: String,
 ) -> Result<(), Error> {
-    let next = |work: &Arc<F::Work>| {
+    let next = |work: &Arc<W>| {
         let mut events = work.events().into_iter();
         let (event, _) = events.find(|(_, waiting)| waiting.contains(&webhook))?;
         Some((Work::room(&**work), event))
     };
     loop {
-        let Some((room, event)) = feature.collection().view()?.get(&id).and_then(next) else {
+        let Some((room, event)) = all.view()?.get(&id).and_then(next) else {
             return Ok(());
         };
         match webhooks.send(&room, &webhook, &event).await {
@@ -327,10 +343,10 @@ async fn deliver<F: Feature>(
             Ok(Sent::Failed) => webhooks.keep(&room, &webhook, &event).await?,
             Err(why) => return Err(why),
         }
-        let noted = cx.change(|tx| match feature.collection().get(tx, &id)? {
+        let noted = cx.change(|tx| match all.get(tx, &id)? {
             Some(mut work) => {
                 work.delivered(&event, &webhook);
-                feature.save(tx, &work)
+                save(tx, &work)
             }
             None => Ok(()),
         });

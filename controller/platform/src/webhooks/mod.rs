@@ -343,6 +343,8 @@ pub(crate) fn payload(room: &RoomName, event: RoomEvent) -> api::RoomEvent {
                 .then(|| crate::classes::class::class_id(room, event.class_ms)),
             class_title: None,
             class_metadata: None,
+            quality: None,
+            participants: None,
             at_ms: event.at_ms,
             identity,
             name: text(event.name),

@@ -26,6 +26,7 @@ pub(super) struct Subject {
     pub room: RoomName,
     pub stream: Option<Stream>,
     pub member: String,
+    pub role: &'static str,
     pub protocol: &'static str,
     pub is_publisher: bool,
     pub address: Option<IpAddr>,
@@ -185,6 +186,12 @@ impl SessionLog {
         self.state.lock().end.get_or_insert(reason);
     }
 
+    /// The session ends because its client has been silent for this long.
+    pub fn time_out(&self, silent: Duration) {
+        self.set_end("timeout");
+        self.state.lock().counts.silent_ms = silent.as_millis() as u32;
+    }
+
     pub(super) fn watched(&self) -> Option<(RoomName, Stream)> {
         let stream = self
             .subject
@@ -230,6 +237,7 @@ impl SessionLog {
         let mut session = Session {
             id: self.id,
             member: self.subject.member.clone(),
+            role: self.subject.role.to_owned(),
             protocol: self.subject.protocol.to_owned(),
             stream: self
                 .subject
@@ -297,6 +305,7 @@ mod tests {
                 },
                 stream: None,
                 member: "lee".into(),
+                role: "teacher",
                 protocol: "whip",
                 is_publisher: true,
                 address: None,

@@ -83,6 +83,7 @@ impl Sessions {
                     room: access.room.clone(),
                     stream: permit.stream.clone(),
                     member: access.identity.clone(),
+                    role: access.rank().map_or("", |rank| rank.name()),
                     protocol: permit.protocol.name,
                     is_publisher: permit.verb == Verb::Publish,
                     address: permit.address,

@@ -101,6 +101,13 @@ pub struct Reader {
     ready: VecDeque<Event>,
 }
 
+impl Drop for Reader {
+    /// Otherwise the time until its last row would count as a stall of the stream.
+    fn drop(&mut self) {
+        self.log.finished();
+    }
+}
+
 impl Reader {
     pub(crate) fn new(
         node: Handle,

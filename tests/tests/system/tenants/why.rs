@@ -13,6 +13,7 @@ use super::*;
 use crate::kit::{
     flv::{Recording, Viewer},
     media::ffmpeg,
+    rtmp::Encoder,
 };
 
 /// Much longer than a busy machine interrupts a stream.
@@ -131,6 +132,113 @@ impl Lesson {
         let why = self.why(from_ms, is_complete).await;
         assert!(why["culprit"].as_str().unwrap().contains(culprit), "{why}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_class_with_a_fault_is_listed_as_impaired_and_sent_to_webhooks() {
+    let lesson = Lesson::begin(Backbone::start(&["--no-sample", "--regions", "hk,sg"])).await;
+    let (backbone, school) = (&lesson.backbone, &lesson.school);
+    let (url, mut received, _receiver) = collector().await;
+    school.api.post("/webhooks", json!({"url": url})).await;
+
+    // In another room, a viewer of another format comes and goes.
+    let (hk, sg) = (backbone.region("hk"), backbone.region("sg").http);
+    let url = format!(
+        "{}/live/art/camera?token={}",
+        hk.rtmp,
+        school.teacher("art", "kim")
+    );
+    let _encoder = Encoder::start(&url).await.unwrap();
+    let url = |file, identity| {
+        format!(
+            "{sg}/live/art/{file}?token={}",
+            school.student("art", identity)
+        )
+    };
+    let ben = Viewer::once_live(&url("camera.flv", "ben")).await.record();
+    let chen = http::Request::new("GET", &url("camera.mp4", "chen"))
+        .open()
+        .await;
+    assert_eq!(chen.unwrap().status(), 200);
+
+    signal(lesson.teacher.id(), "STOP");
+    tokio::time::sleep(FAULT).await;
+    signal(lesson.teacher.id(), "CONT");
+    lesson.plays().await;
+    eventually("chen's feed has lingered and ended", async || {
+        let times = ben.timestamps(9);
+        times
+            .last()
+            .zip(times.get(1))
+            .is_some_and(|(last, first)| last - first > 20_000)
+    })
+    .await;
+    for room in ["math", "art"] {
+        school
+            .api
+            .post(&format!("/rooms/{room}/end"), json!({}))
+            .await;
+    }
+
+    let mut events = std::collections::BTreeMap::new();
+    eventually("both classes are assessed", async || {
+        for (_, body) in std::iter::from_fn(|| received.try_recv().ok()) {
+            let event: Value = serde_json::from_slice(&body).unwrap();
+            if event["type"] == "class.assessed" {
+                events.insert(event["data"]["room"].to_string(), event["data"].clone());
+            }
+        }
+        events.len() == 2
+    })
+    .await;
+    let (math, art) = (&events[r#""math""#], &events[r#""art""#]);
+    println!("{math}\n{art}");
+    let anna = &math["participants"][0];
+    assert_eq!(
+        [
+            &anna["identity"],
+            &anna["role"],
+            &anna["cause"],
+            &anna["culprit"]
+        ],
+        ["anna", "student", "publisher", "lee"]
+    );
+    assert!(anna["without_video_s"].as_f64() > Some(FAULT.as_secs_f64() / 2.0));
+    // A busy machine may interrupt it, but then a record shows why.
+    assert!(
+        art["participants"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|it| it["cause"] != "unknown")
+    );
+    let id = math["class"].as_str().unwrap();
+    for line in [
+        "class ls --impaired",
+        "class ls --impaired --excel --utc-offset 8",
+    ] {
+        let list = backbone.run_line(line);
+        let worst = list.lines().nth(1).unwrap();
+        assert!(worst.contains(id) && worst.contains("publisher"), "{list}");
+    }
+    assert!(
+        backbone
+            .run_line(&format!("class why {id}"))
+            .contains("from the publisher, lee")
+    );
+    school
+        .api
+        .post("/participants/erase", json!({"identity": "lee"}))
+        .await;
+    let report = school
+        .api
+        .get(&format!("/classes/{id}/why"))
+        .await
+        .to_string();
+    assert!(
+        report.contains("anna") && !report.contains("lee"),
+        "{report}"
+    );
 }
 
 /// A collector that passes on the headers and the body of each request.
