@@ -18,6 +18,7 @@ pub(super) fn list(page: Classes) -> String {
         "NO VIDEO" => seconds(row.1.without_video_s),
         "CAUSE" => row.1.cause,
         "CULPRIT" => row.1.culprit,
+        "RECORDS" => if row.1.is_complete { "complete" } else { "incomplete" },
         "TITLE" => row.0.title,
     }
 }

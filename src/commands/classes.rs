@@ -33,7 +33,7 @@ pub enum Verb {
         /// List the bookings that have not ended instead, the earliest first
         #[arg(long)]
         booked: bool,
-        /// List only the classes in which somebody lacked audio or video for 2 s or more, the worst first
+        /// List only the classes in which somebody lacked audio or video for 2 s or more, or whose records are incomplete; the worst first
         #[arg(long, conflicts_with = "booked")]
         impaired: bool,
         /// Print CSV for Excel, with a byte order mark and readable times

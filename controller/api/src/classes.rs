@@ -164,7 +164,7 @@ pub struct ClassesQuery {
     pub from_ms: Option<u64>,
     /// List only those that started before this time, Unix ms.
     pub to_ms: Option<u64>,
-    /// List only the impaired ones, the worst first.
+    /// List only those that are impaired or whose `quality` is incomplete, the worst first.
     pub impaired: Option<bool>,
     /// List only those that come after the class with this ID.
     pub after: Option<String>,

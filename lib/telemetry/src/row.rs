@@ -192,6 +192,14 @@ pub struct Session {
     #[prost(uint32, tag = "22")]
     #[serde(skip_serializing_if = "is_zero")]
     pub silent_ms: u32,
+    /// How long before the end of the span its first stall began.
+    #[prost(uint32, tag = "23")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub first_stall_ms: u32,
+    /// How long before that end its last stall ended.
+    #[prost(uint32, tag = "24")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub last_stall_ms: u32,
 }
 
 fn is_zero<T: Default + PartialEq>(count: &T) -> bool {
@@ -298,6 +306,14 @@ pub struct Feed {
     #[prost(uint32, tag = "15")]
     #[serde(skip_serializing_if = "is_zero")]
     pub video_lost_ms: u32,
+    /// How long before the end of the span its first stall began.
+    #[prost(uint32, tag = "16")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub first_stall_ms: u32,
+    /// How long before that end its last stall ended.
+    #[prost(uint32, tag = "17")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub last_stall_ms: u32,
 }
 
 impl Feed {

@@ -16,6 +16,8 @@ pub struct Stalls {
     waiting: Option<(Option<u64>, u64)>,
     count: u32,
     total_ms: u64,
+    /// The start of the first stall in that total, and the end of the last.
+    time: Option<(u64, u64)>,
     /// When a track's last frame arrived, its timestamp, and by how much it was behind.
     played: Option<(u64, u64, u64)>,
 }
@@ -41,7 +43,10 @@ impl Stalls {
         });
         if behind_ms > 2 * limit_ms {
             self.count += 1;
-            self.total_ms += std::mem::take(&mut behind_ms);
+            self.add(
+                now_ms.saturating_sub(std::mem::take(&mut behind_ms)),
+                now_ms,
+            );
         }
         self.played = Some((clock_ms, timestamp_ms, behind_ms));
     }
@@ -59,14 +64,28 @@ impl Stalls {
         (std::mem::take(&mut self.count), total_ms)
     }
 
+    /// How long ago the first stall since the last call began, and the last one ended, in ms. Without any, both are 0.
+    pub fn take_ages(&mut self, now_ms: u64) -> (u32, u32) {
+        let age = |at_ms| now_ms.saturating_sub(at_ms) as u32;
+        self.time
+            .take()
+            .map_or((0, 0), |(from_ms, to_ms)| (age(from_ms), age(to_ms)))
+    }
+
     fn count_until(&mut self, now_ms: u64) {
         if let Some((due_ms, counted_ms)) = &mut self.waiting
             && due_ms.is_none_or(|due_ms| now_ms > due_ms)
         {
             self.played = None;
             self.count += u32::from(due_ms.take().is_some());
-            self.total_ms += now_ms.saturating_sub(std::mem::replace(counted_ms, now_ms));
+            let from_ms = std::mem::replace(counted_ms, now_ms);
+            self.add(from_ms, now_ms);
         }
+    }
+
+    fn add(&mut self, from_ms: u64, to_ms: u64) {
+        self.total_ms += to_ms.saturating_sub(from_ms);
+        self.time = Some((self.time.map_or(from_ms, |it| it.0.min(from_ms)), to_ms));
     }
 }
 

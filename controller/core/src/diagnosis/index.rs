@@ -24,6 +24,14 @@ impl<'a, T> Seen<'a, T> {
     }
 }
 
+impl<T> Seen<'_, T> {
+    /// The time between these ages before the end of its span; none if they are 0.
+    pub fn time_before(&self, first_ms: u32, last_ms: u32) -> Option<Range<u64>> {
+        let at = |age_ms: u32| self.span.end.saturating_sub(age_ms.into());
+        (first_ms > 0).then(|| at(first_ms)..at(last_ms))
+    }
+}
+
 impl<T> Deref for Seen<'_, T> {
     type Target = T;
 

@@ -37,6 +37,8 @@ struct Finding {
     span: Range<u64>,
     /// How long it interrupted the stream. 0: it need not have been noticed.
     lost_ms: u64,
+    /// When that was, if the records say so.
+    stalled: Option<Range<u64>>,
     /// What it interrupted.
     media: Media,
     /// Completes "… was interrupted: ".

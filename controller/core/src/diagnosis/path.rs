@@ -32,7 +32,7 @@ const SLOWER_MS: f32 = 50.0;
 const DELAY_JUMP_MS: f32 = 200.0;
 const BRIEFLY_DOWN_MS: u32 = 1_000;
 
-/// A publisher that has closed its stream for longer than this, in ms, has taken a break.
+/// An encoder also closes its stream when it fails. If that lasts longer than this, in ms, it has taken a break.
 const BREAK_MS: u64 = 30_000;
 
 /// The findings by edge and stream.
@@ -95,12 +95,14 @@ fn publisher_ends<'a>(index: &Index<'a>, stream: &'a str) -> Vec<Finding> {
             .unwrap_or(0)
             .max(last.span.end);
         let away_ms = back_ms - last.span.end;
-        let is_break = last.end == "closed" && away_ms > BREAK_MS;
+        let may_have_failed = last.protocol.starts_with("rtmp") && !stream.ends_with("screen");
+        let is_break = last.end == "closed" && (away_ms > BREAK_MS || !may_have_failed);
         Finding {
             cause: Cause::Publisher,
             culprit: Some(last.member.clone()),
             span: last.span.end..back_ms,
             lost_ms: if is_break { 0 } else { away_ms },
+            stalled: None,
             media: Media::Both,
             phrase: format!(
                 "the publisher, {}, was disconnected ({})",
@@ -171,10 +173,19 @@ impl<'i, 'a> Span<'i, 'a> {
             culprit: Some(culprit.to_owned()),
             span: self.feed.span.clone(),
             lost_ms,
+            stalled: self.stalled(lost_ms),
             media: self.media(lost_ms),
             phrase,
             evidence: [seen].into_iter().chain(own).collect(),
         }
+    }
+
+    /// When an interruption of this length was, if the stream's stalls account for most of it.
+    fn stalled(&self, lost_ms: u64) -> Option<Range<u64>> {
+        let time = self
+            .feed
+            .time_before(self.feed.first_stall_ms, self.feed.last_stall_ms);
+        time.filter(|_| 2 * u64::from(self.feed.stalled_ms) >= lost_ms)
     }
 
     /// What an interruption of this length concerned.
@@ -275,7 +286,21 @@ impl<'i, 'a> Span<'i, 'a> {
                 .max();
             let (lost_ms, seen) = (lost_ms.unwrap_or(0), worst.evidence());
             let finding = self.finding(Cause::Publisher, &worst.member, lost_ms, phrase, seen);
-            Finding { media, ..finding }
+            // Its edge replaces video that has stopped, so the stream's own record may have no stall.
+            let times = near
+                .iter()
+                .filter_map(|it| it.time_before(it.first_stall_ms, it.last_stall_ms));
+            let times = times
+                .chain(finding.stalled.clone())
+                .filter(|_| media == Media::Both);
+            let stalled = times.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
+            let span = &finding.span;
+            let stalled = stalled.map(|it| it.start.max(span.start)..it.end.min(span.end));
+            Finding {
+                media,
+                stalled,
+                ..finding
+            }
         })
     }
 
@@ -454,6 +479,7 @@ impl<'i, 'a> Span<'i, 'a> {
             culprit: None,
             span: self.feed.span.clone(),
             lost_ms: self.lost_ms,
+            stalled: self.stalled(self.lost_ms),
             media: self.media(self.lost_ms),
             phrase: format!(
                 "{what} arrived at {} for {stalled}, and no record shows why",

@@ -102,6 +102,25 @@ fn a_viewer_is_not_interrupted_before_it_came_or_after_it_left() {
 }
 
 #[test]
+fn a_viewer_who_comes_during_or_after_a_stall_lacks_only_its_rest() {
+    for (came_ms, interrupted_ms) in [(10_500, 4_000), (14_000, 1_000), (16_000, 0)] {
+        let mut records = records(|at_ms, _, body| {
+            if let (Body::Feed(it), 20_000) = (body, at_ms) {
+                (it.stalled_ms, it.first_stall_ms, it.last_stall_ms) = (4_000, 9_000, 5_000);
+            }
+        });
+        records.retain(|(_, row)| row.at_ms > 10_000);
+        for (_, row) in &mut records {
+            if let (Some(Body::Session(_)), 20_000) = (&row.body, row.at_ms) {
+                row.span_ms = 20_000 - came_ms;
+            }
+        }
+        let anna = &diagnose(&records, 0..30_000, Some("anna")).members[0];
+        assert_eq!(anna.interrupted_ms, interrupted_ms, "from {came_ms}");
+    }
+}
+
+#[test]
 fn a_closed_tab_has_left_when_it_was_last_heard() {
     let why = lesson_with(Some("anna"), |at_ms, _, body| {
         if let (Body::Session(it), 20_000..) = (body, at_ms) {
@@ -141,7 +160,9 @@ fn a_break_of_the_publisher_is_no_interruption() {
         let mut records = records(|_, _, _| {});
         for (_, row) in &mut records {
             match (&mut row.body, row.at_ms) {
-                (Some(Body::Publisher(it)), 10_000) => it.end = end.into(),
+                (Some(Body::Publisher(it)), 10_000) => {
+                    (it.protocol, it.end) = ("rtmp".into(), end.into())
+                }
                 (Some(Body::Publisher(_)), _) => row.at_ms += back_ms - 10_000,
                 _ => {}
             }

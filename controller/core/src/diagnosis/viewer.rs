@@ -124,9 +124,10 @@ fn while_watching(finding: &Finding, sessions: &[&Seen<Session>]) -> Finding {
     let spans = || sessions.iter().map(|session| &session.span);
     let came_ms = spans().map(|span| span.start).min().unwrap_or(0);
     let left_ms = spans().map(|span| span.end).max().unwrap_or(0);
-    let there = came_ms.max(finding.span.start)..left_ms.min(finding.span.end);
+    let time = finding.stalled.as_ref().unwrap_or(&finding.span);
+    let there = came_ms.max(time.start)..left_ms.min(time.end);
     let mut own = finding.clone();
-    if there != finding.span {
+    if there != *time {
         own.lost_ms = own.lost_ms.min(there.end.saturating_sub(there.start));
     }
     own
@@ -179,6 +180,7 @@ fn connection<'a>(
         culprit: Some(session.member.clone()),
         span: session.span.clone(),
         lost_ms,
+        stalled: None,
         // A viewer that is too slow loses its video first.
         media: match session.dropped_frames > 0 && session.stalled_ms == 0 && behind_ms == 0 {
             true => Media::Video,
@@ -226,6 +228,7 @@ fn restart<'a>(
         culprit: Some(edge.to_owned()),
         span: from_ms..to_ms,
         lost_ms: to_ms - from_ms,
+        stalled: None,
         media: Media::Both,
         phrase: format!(
             "{edge} was restarted, which disconnected {}",
@@ -298,6 +301,7 @@ fn freeze<'a>(
         culprit,
         span: player.span.clone(),
         lost_ms,
+        stalled: None,
         // Only WebRTC plays its audio while the video is frozen.
         media: match player.transport == "webrtc" && player.moves == 0 {
             true => Media::Video,

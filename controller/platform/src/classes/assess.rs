@@ -27,6 +27,10 @@ use crate::{Error, jobs::due_deliveries, telemetry::GONE, webhooks::Source};
 const BATCH_MS: u64 = 4_000 * 60_000;
 /// The classes whose rows are read at once.
 const BATCH_CLASSES: usize = 100;
+/// A running node's consecutive rows are at most this far apart, in ms.
+const SEAM_MS: u64 = 1_000;
+/// Why rows are missing of a node that answers.
+const STOPPED: &str = "it stopped during the class, and may not have recorded its last seconds";
 /// How often reports are checked for webhooks that wait.
 const DELIVERY_CHECK: Duration = Duration::from_secs(1);
 
@@ -37,6 +41,8 @@ struct Subject {
     assessment: Assessment,
     /// The nodes that have served it.
     nodes: BTreeSet<String>,
+    /// Up to when each of those has rows.
+    covered_ms: BTreeMap<String, u64>,
     /// Why rows are missing, by node.
     missing: BTreeMap<String, String>,
 }
@@ -62,6 +68,7 @@ impl Classes {
                 time: class.began_ms()..end.at_ms,
                 assessment: Assessment::default(),
                 nodes: end.nodes.clone(),
+                covered_ms: BTreeMap::new(),
                 missing: BTreeMap::new(),
             });
         }
@@ -116,10 +123,11 @@ impl Classes {
         };
         let mut take = |node: &NodeId, row| rows.push((node.clone(), row));
         let mut coverage = backbone.gather_records(&filter, &mut take).await?;
-        let serving = BTreeSet::from_iter(rows.iter().map(|(node, _)| node.clone()));
+        let mut serving = BTreeSet::from_iter(rows.iter().map(|(node, _)| node.to_string()));
+        serving.extend(batch.iter().flat_map(|it| &it.nodes).cloned());
         let nodes = coverage
             .iter()
-            .filter(|it| it.error.is_none() && serving.contains(&it.node.id));
+            .filter(|it| it.error.is_none() && serving.contains(&*it.node.id));
         let nodes = nodes.map(|it| it.node.clone()).collect();
         let filter = Filter {
             kinds: vec![Kind::Link, Kind::Node],
@@ -158,13 +166,23 @@ impl Classes {
             .map_err(|why| Error::Unavailable(why.to_string()))
     }
 
-    async fn store_report(&self, subject: Subject) -> Result<(), Error> {
+    async fn store_report(&self, mut subject: Subject) -> Result<(), Error> {
+        let edges = subject.class.end.iter().flat_map(|end| &end.nodes);
+        for node in edges.chain(subject.covered_ms.keys()) {
+            if subject
+                .covered_ms
+                .get(node)
+                .is_none_or(|ms| ms + SEAM_MS < subject.time.end)
+            {
+                subject
+                    .missing
+                    .entry(node.clone())
+                    .or_insert_with(|| STOPPED.into());
+            }
+        }
         let (id, class) = (subject.class.id(), subject.class);
         let (mut quality, participants) = subject.assessment.finish();
         quality.is_complete = subject.missing.is_empty();
-        if class.quality() == Some(&quality) {
-            return Ok(());
-        }
         let missing = subject.missing.into_iter();
         let report = Report {
             tenant: class.tenant.clone(),
@@ -187,6 +205,7 @@ impl Classes {
         let stored = self.cx.change(|tx| {
             if let Some(mut class) = self.all.get(tx, &id)?
                 && let Some(end) = &mut class.end
+                && end.quality.as_ref() != Some(&report.quality)
             {
                 end.quality = Some(report.quality.clone());
                 self.all.save(tx, &id, &class)?;
@@ -232,6 +251,12 @@ impl Subject {
             if row.kind() == Some(Kind::Lost) {
                 self.missing
                     .insert(node.to_string(), "it has lost telemetry".into());
+            }
+            if row.kind() == Some(Kind::Node)
+                && let Some(before_ms) = self.covered_ms.insert(node.to_string(), row.at_ms)
+                && before_ms + SEAM_MS < row.start_ms()
+            {
+                self.missing.insert(node.to_string(), STOPPED.into());
             }
             own.push((node.clone(), row.clone()));
         }

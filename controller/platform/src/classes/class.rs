@@ -16,7 +16,7 @@ use crate::secrets::hashed;
 pub const PREFIX: &str = "cls-";
 /// The label of the classes that are running, or wait for their usage or for a node.
 pub const LIVE: &str = "live";
-/// The `action` by which the archive finds the impaired ones.
+/// The `action` by which the archive finds those that are impaired, or may be.
 pub const IMPAIRED: &str = "impaired";
 
 /// Ten days of 5,000 classes.
@@ -222,7 +222,7 @@ impl Historic for Class {
     fn columns(&self, id: &String) -> Columns {
         let is_impaired = self
             .quality()
-            .is_some_and(|it| it.impaired_participants > 0);
+            .is_some_and(|it| it.impaired_participants > 0 || !it.is_complete);
         Columns {
             id: id.clone(),
             tenant: self.tenant.to_string(),

@@ -50,6 +50,15 @@ impl Classes {
         for classes in new.chunks(2 * BULK).chain(repeated.chunks(2 * BULK)) {
             self.assess(classes).await?;
             self.measure(classes).await?;
+            // A node that has answered only now is not awaited any more.
+            let mut incomplete = self.live().await?;
+            incomplete.retain(|it| {
+                it.quality().is_some_and(|quality| !quality.is_complete)
+                    && classes
+                        .iter()
+                        .any(|own| own.started_ms == it.started_ms && own.name() == it.name())
+            });
+            self.assess(&incomplete).await?;
         }
         // A node that has joined meanwhile must not be taken for removed.
         self.finish(&self.cx.backbone.inspect(query::presence).await?)

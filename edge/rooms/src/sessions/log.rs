@@ -234,7 +234,10 @@ impl SessionLog {
             state.stall(since_ms);
         }
         let (stalls, stalled_ms) = state.stalls.take(now_ms);
+        let (first_stall_ms, last_stall_ms) = state.stalls.take_ages(until_ms);
         let mut session = Session {
+            first_stall_ms,
+            last_stall_ms,
             id: self.id,
             member: self.subject.member.clone(),
             role: self.subject.role.to_owned(),

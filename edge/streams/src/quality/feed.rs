@@ -108,6 +108,10 @@ impl FeedLog {
         });
         let (feed, stalls) = &mut *self.state.lock();
         let (count, stalled_ms) = stalls.take(now_ms());
+        let ages = stalls.take_ages(now_ms());
+        if stalled_ms > all.stalled_ms {
+            (all.first_stall_ms, all.last_stall_ms) = ages;
+        }
         all.stream = self.stream.to_string();
         if !feed.path.is_empty() {
             all.path.clone_from(&feed.path);
