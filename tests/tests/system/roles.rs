@@ -66,6 +66,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (OPERATE_TENANT, "remove_deck"),
     (READ_ROOM, "list_room_events get_attendance get_attendance_csv"),
     (READ_TENANT, "list_classes get_class get_class_attendance get_class_attendance_csv get_class_retention"),
+    (READ_TENANT, "list_classes_csv get_class_report list_bookings get_booking"),
+    (OPERATE_TENANT, "create_booking change_booking cancel_booking end_booking"),
     (ADMINISTER_TENANT, "set_class_retention"),
     (OPERATE_TENANT, "list_class_messages"),
     (READ, "get_database"),
@@ -88,6 +90,7 @@ const OBJECTS: &[(&str, &str)] = &[
     ("create_stream_key", "list_stream_keys"),
     ("start_recording", "list_recordings"),
     ("add_restream", "list_restreams"),
+    ("create_booking", "list_bookings"),
     ("set_recording_policy", "list_recording_policies"),
 ];
 
@@ -200,6 +203,8 @@ async fn check_tenants(world: &World, operation: &Operation, is_for_apps: bool) 
         "event not found",
         "its state is recording",
         "no edge can export it",
+        "has started; to end it",
+        "has no report",
     ];
     let is_found = |reply: &Reply| {
         reply.status == 200 || later_errors.iter().any(|it| reply.body.contains(it))
@@ -444,6 +449,9 @@ impl Operation {
         if self.id == "add_restream" {
             // Another one each time. Its stream is never published, so nothing connects to it.
             body["url"] = format!("rtmp://{}/live/key", longspan_tests::free_address()).into();
+        } else if self.id == "create_booking" {
+            // Another room each time, so that they neither overlap nor close the room of the other operations.
+            body["room"] = format!("booked-{}", rand::random::<u64>()).into();
         }
         Call {
             method: self.method.clone(),

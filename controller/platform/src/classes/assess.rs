@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use longspan_api::MissingRecords;
 use longspan_clock::unix_ms;
 use longspan_core::{diagnosis::quality::Assessment, state::query};
@@ -21,7 +21,12 @@ use super::{
     class::Class,
     report::{Report, first_participants},
 };
-use crate::{Error, jobs::due_deliveries, telemetry::GONE, webhooks::Source};
+use crate::{
+    Error,
+    jobs::{Work, due_deliveries},
+    telemetry::GONE,
+    webhooks::{Delivery, Source},
+};
 
 /// The time of participants whose rows are read at once, in ms: about 100,000 rows, or 50 MB.
 const BATCH_MS: u64 = 4_000 * 60_000;
@@ -31,6 +36,8 @@ const BATCH_CLASSES: usize = 100;
 const SEAM_MS: u64 = 1_000;
 /// Why rows are missing of a node that answers.
 const STOPPED: &str = "it stopped during the class, and may not have recorded its last seconds";
+/// The archive has applied an erasure to the store within this time.
+const ERASURE_APPLIED: Duration = Duration::from_secs(10);
 /// How often reports are checked for webhooks that wait.
 const DELIVERY_CHECK: Duration = Duration::from_secs(1);
 
@@ -221,9 +228,29 @@ impl Classes {
         let save = |tx: &mut Transaction, it: &Report| Ok(self.reports.save(tx, &it.id(), it)?);
         let poll = stream::repeat(()).then(move |()| async move {
             sleep(DELIVERY_CHECK).await;
-            due_deliveries(&self.reports, save, &self.cx, &self.webhooks)
+            let due = due_deliveries(&self.reports, save, &self.cx, &self.webhooks);
+            due.into_iter()
+                .filter_map(|it| self.until_erased(it))
+                .collect()
         });
         poll.boxed()
+    }
+
+    /// A delivery holds its event, for a day if its webhook fails. After an erasure it begins again.
+    fn until_erased<'a>(&'a self, delivery: Delivery<'a>) -> Option<Delivery<'a>> {
+        let room = Work::room(&**self.reports.view().ok()?.get(&delivery.subject)?);
+        let run = async move {
+            tokio::select! {
+                delivered = delivery.run => return delivered,
+                () = self.webhooks.erased(room) => {}
+            }
+            sleep(ERASURE_APPLIED).await;
+            Ok(())
+        };
+        Some(Delivery {
+            run: run.boxed(),
+            ..delivery
+        })
     }
 }
 

@@ -211,7 +211,9 @@ impl Webhooks {
 }
 
 pub(super) fn is_erased(erasure: &Erasure, RoomEvent { data, .. }: &RoomEvent) -> bool {
+    let mut assessed = data.participants.iter().flatten();
     let is_named = data.identity.as_ref() == Some(&erasure.identity)
+        || assessed.any(|it| it.identity == erasure.identity && !it.identity.is_empty())
         || (data.stream.as_ref()).is_some_and(|stream| erasure.names_stream(stream));
     let is_earlier = erasure.identity.is_empty() && data.at_ms < erasure.before_ms;
     erasure.covers(&data.tenant, &data.room) && (is_named || is_earlier)

@@ -187,7 +187,8 @@ impl<'a> Comparison<'a> {
         let webhooks = self.country.webhooks.lock();
         for event in webhooks.values() {
             let (kind, data) = (text(&event["type"]), &event["data"]);
-            if data["room"] != self.subject {
+            // A class is assessed later, and again when a node returns.
+            if data["room"] != self.subject || kind == "class.assessed" {
                 continue;
             }
             let line = match kind.starts_with("participant.") {

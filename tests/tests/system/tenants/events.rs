@@ -156,12 +156,17 @@ async fn events_that_fail_for_a_day_are_redelivered_days_later() {
     received(&witness, "math", "participant.joined anna").await;
     api.post("/rooms/math/end", json!({})).await;
     let events = received(&witness, "math", "room.ended ended").await;
+    eventually("the class is assessed", async || {
+        api.get("/classes").await["classes"][0]["quality"].is_object()
+    })
+    .await;
+    let with_assessment = events.len() + 1;
 
     set_clock("+25h");
     let path = format!("/webhooks/{id}/undelivered");
     let are_kept = async || {
         let kept = &api.get(&path).await[0];
-        kept["events"] == events.len() && kept["redelivering"] == false
+        kept["events"] == with_assessment && kept["redelivering"] == false
     };
     eventually("they are kept", &are_kept).await;
     assert!(backbone.run(&["status"]).1.contains("--undelivered"));
@@ -172,7 +177,7 @@ async fn events_that_fail_for_a_day_are_redelivered_days_later() {
     let refused = receiver.lock().refused;
     backbone.run_line(&redeliver);
     eventually("they are still kept", &are_kept).await;
-    assert_eq!(receiver.lock().refused, refused + events.len());
+    assert_eq!(receiver.lock().refused, refused + with_assessment);
     receiver.lock().is_down = false;
     backbone.run_line(&redeliver);
     assert_eq!(

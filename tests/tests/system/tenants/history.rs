@@ -238,11 +238,17 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
         items(&audit).len() == 1 && !audit.to_string().contains("word"),
         "{audit}"
     );
-    eventually("history has moved", async || {
-        rows(&postgres, "kind <> 'audit record'") == 5
-    })
-    .await;
-    let details = api.get(&path).await;
+    // One recording, and two classes, each with its attendance and its report.
+    let moved = |postgres: &Postgres| rows(postgres, "kind <> 'audit record'") == 7;
+    eventually("history has moved", async || moved(&postgres)).await;
+    let (details, mut classes) = (api.get(&path).await, classes);
+    for class in &mut classes {
+        let report = api
+            .get(&format!("/classes/{}/why", text(&class["id"])))
+            .await;
+        assert!(!items(&report["participants"]).is_empty(), "{report}");
+        class["quality"] = report["class"]["quality"].clone();
+    }
     assert_eq!(details["class"], classes[0]);
     assert!(
         details["usage"]["user_bytes"].as_u64() > Some(10_000),
@@ -285,8 +291,7 @@ async fn a_class_leads_to_its_attendance_recording_and_usage_in_the_store_and_in
 
     // The database has been released, so it is taken without force.
     assert_eq!(set_database(&backbone, &url, &with_ca).0, 0);
-    let moved = async || rows(&postgres, "kind <> 'audit record'") == 5;
-    eventually("history has moved again", moved).await;
+    eventually("history has moved again", async || moved(&postgres)).await;
     let deliveries = async || {
         api.get(&format!("/webhooks/{webhook}/deliveries"))
             .await
@@ -375,7 +380,7 @@ async fn attendance_is_stored_only_within_its_residency() {
         );
     }
     eventually("the attendance has moved", async || {
-        rows(&postgres, "value LIKE '%near-student%'") == 1
+        rows(&postgres, "value LIKE '%near-student%'") == 2
     })
     .await;
     assert_eq!(rows(&postgres, "value LIKE '%far-student%'"), 0);
