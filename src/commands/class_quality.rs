@@ -55,7 +55,7 @@ pub(super) fn explain(
         "NO AUDIO" => seconds(it.without_audio_s),
         "NO VIDEO" => seconds(it.without_video_s),
         "DELAY" => it.delay_ms.map(|ms| format!("{ms} ms")),
-        "CAUSE" => Some(it.cause.to_string()).filter(|_| it.cause != Cause::None),
+        "CAUSE" => (it.cause != Cause::None).then(|| it.cause.to_string()),
         "WHY" => it.explanation,
     };
     format!("{}: {summary}\n\n{rows}", class.id)

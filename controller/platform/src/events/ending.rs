@@ -193,7 +193,7 @@ pub(crate) fn booked_end(
         _ if !schedule::is_over(classes, emptied_ms, now_ms) => return None,
         ends_ms => emptied_ms.max(ends_ms),
     };
-    Some(at_ms.max(control.start_ms()).min(now_ms)).filter(|_| !control.is_before_start(now_ms))
+    (!control.is_before_start(now_ms)).then_some(at_ms.max(control.start_ms()).min(now_ms))
 }
 
 /// When a class in the room's schedule has ended, if it is the journal's and has been empty for too long.

@@ -110,7 +110,7 @@ impl Rooms {
             self.tables.create(tx, room, unix_ms(), |tx, control| {
                 if let Some((starts_ms, present)) = settings.next_class {
                     control.expected.clone_from(&settings.expected);
-                    control.starts_ms = Some(starts_ms).filter(|_| !has_bookings);
+                    control.starts_ms = (!has_bookings).then_some(starts_ms);
                     if has_bookings {
                         let terms = Terms {
                             starts_ms: Some(starts_ms),

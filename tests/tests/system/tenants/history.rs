@@ -380,7 +380,11 @@ async fn attendance_is_stored_only_within_its_residency() {
         );
     }
     eventually("the attendance has moved", async || {
-        rows(&postgres, "value LIKE '%near-student%'") == 2
+        rows(
+            &postgres,
+            "kind = 'attendance' AND value LIKE '%near-student%'",
+        ) == 1
+            && rows(&postgres, "kind = 'class report'") == 2
     })
     .await;
     assert_eq!(rows(&postgres, "value LIKE '%far-student%'"), 0);
