@@ -138,7 +138,8 @@ test("a whole lesson is held, replayed and exported", async (t) => {
   // With a keyboard, nothing that others do moves the focus.
   const focus = async (page, where) => {
     await press(page, "Tab", 9);
-    await run(page, `window.held = $("${where}"); held.focus()`);
+    // The page announces a change at once, and draws it with its next frame.
+    await is(page, `${where} has the focus`, `(window.held = $("${where}"))?.focus() ?? document.activeElement === held`);
   };
   const ask = (question) => run(teacher, `$("#question").value = "${question}"; $("#options").value = "2/5\\n3/5"; $("#ask").requestSubmit()`);
   const holds = (page, what, expression) => is(page, what, `document.activeElement === held && ${expression}`);
