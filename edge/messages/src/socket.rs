@@ -160,7 +160,13 @@ impl Connection<'_> {
     ) -> Result<Vec<Action>, Disconnected> {
         let now = self.context.clock.now();
         let message = match frame {
-            None | Some(Ok(Message::Close(_))) => return Err(Disconnected),
+            None => return Err(Disconnected),
+            Some(Ok(Message::Close(_))) => {
+                self.take_back().await?;
+                // The next read sends the close frame that answers the member's (RFC 6455 §5.5.1).
+                let _ = timeout(CLOSE_TIMEOUT, self.socket.recv()).await;
+                return Err(Disconnected);
+            }
             Some(Ok(Message::Ping(_) | Message::Pong(_))) => {
                 self.member.keep_alive(now);
                 return Ok(Vec::new());
