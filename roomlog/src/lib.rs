@@ -51,7 +51,10 @@ use self::{
 pub use self::{
     limits::{Limits, Rules},
     refusal::Refusal,
-    room::{Accepted, Retention, Room, Snapshot, begins_class, is_placeholder, sheet_of},
+    room::{
+        Accepted, Retention, Room, Snapshot, begins_class, is_cleared_stroke, is_placeholder,
+        sheet_of, sheet_to_clear,
+    },
 };
 
 /// The file in a relay's data directory that stores the room log. A relay without it joins its groups as a new member.

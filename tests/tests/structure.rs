@@ -523,6 +523,7 @@ const PURE: &[&str] = &[
     "edge/messages/src/presence.rs",
     "edge/messages/src/rate.rs",
     "edge/messages/src/recipient.rs",
+    "edge/messages/src/reorder.rs",
     "edge/messages/src/view",
     "edge/messages/src/view.rs",
     "edge/messages/src/wire",

@@ -32,6 +32,7 @@ mod poster;
 pub mod presence;
 mod rate;
 mod recipient;
+mod reorder;
 pub mod shared_socket;
 mod socket;
 pub mod view;

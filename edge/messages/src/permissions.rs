@@ -5,6 +5,7 @@ use longspan_access::{
     grants::{Forbidden, Grants, NAME},
 };
 use longspan_proto::{user_token::Role, wire::envelope::Class};
+use longspan_roomlog::sheet_to_clear;
 use longspan_rooms::groups::is_staff;
 
 use crate::{
@@ -59,6 +60,9 @@ impl Permissions {
         is_committed: impl Fn() -> bool,
     ) -> Result<(), Forbidden> {
         let (class, topic, key) = (message.class, &*message.topic, message.key.as_deref());
+        if let Some(sheet) = key.and_then(|key| sheet_to_clear(class, topic, key, &message.body)) {
+            return self.check_clearing(sheet);
+        }
         match (self.check_grants(class, topic, key), topic, key) {
             (Ok(()), ..) => (self.check_state(member, message, view))
                 .or_else(|why| is_committed().then_some(()).ok_or(why)),
@@ -80,6 +84,15 @@ impl Permissions {
             }
             (checked, ..) => checked,
         }
+    }
+
+    /// Clearing a sheet needs a grant for all its strokes, which covers its bundles. The pen is not enough.
+    fn check_clearing(&self, sheet: &str) -> Result<(), Forbidden> {
+        // A pattern matches both of these keys only if it matches every ID.
+        ["*", ""].into_iter().try_for_each(|id| {
+            let key = format!("{STROKES}{sheet}/{id}");
+            self.grants.check(Class::State, BOARD, Some(&key))
+        })
     }
 
     /// A grant for a member's vote covers its status. Only edges write totals.

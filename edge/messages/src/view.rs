@@ -19,7 +19,9 @@ use longspan_proto::{
         roster,
     },
 };
-use longspan_roomlog::{Retention, Snapshot, begins_class, is_placeholder, sheet_of};
+use longspan_roomlog::{
+    Retention, Snapshot, begins_class, is_cleared_stroke, is_placeholder, sheet_of,
+};
 
 use self::classroom::Derived;
 pub use self::classroom::Group;
@@ -41,7 +43,8 @@ struct BoardPage {
 /// Limits of each room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Ordered messages; the oldest are dropped first. How far a member may lag or resume.
+    /// Ordered messages; the oldest are dropped first. How far a member may lag or resume. The deletions that clear a
+    /// sheet arrive all at once, so only their bytes count.
     pub messages: usize,
     /// Their approximate memory, in bytes.
     pub bytes: usize,
@@ -96,6 +99,8 @@ pub struct View {
     /// Contiguous, the last one at `seq`.
     events: VecDeque<Arc<Event>>,
     bytes: usize,
+    /// How many of those are deletions that have cleared a sheet.
+    cleared_strokes: usize,
     /// The `log` messages before those, within the same limits.
     chat: VecDeque<Arc<Event>>,
     chat_bytes: usize,
@@ -180,6 +185,7 @@ impl View {
             keys: BTreeMap::new(),
             events: VecDeque::new(),
             bytes: 0,
+            cleared_strokes: 0,
             chat: VecDeque::new(),
             chat_bytes: 0,
             ephemeral: VecDeque::new(),
@@ -345,12 +351,16 @@ impl View {
 
     fn push(&mut self, event: Arc<Event>) {
         self.bytes += event.cost();
+        self.cleared_strokes += usize::from(is_cleared_stroke(event.message()));
         self.events.push_back(event);
-        while self.events.len() > self.limits.messages || self.bytes > self.limits.bytes {
+        while self.events.len() - self.cleared_strokes > self.limits.messages
+            || self.bytes > self.limits.bytes
+        {
             let Some(oldest) = self.events.pop_front() else {
                 break;
             };
             self.bytes -= oldest.cost();
+            self.cleared_strokes -= usize::from(is_cleared_stroke(oldest.message()));
             if oldest.message().class == Class::Log {
                 self.keep_chat(oldest);
             }
@@ -369,6 +379,7 @@ impl View {
 
     fn clear_events(&mut self) {
         (self.events, self.bytes, self.chat, self.chat_bytes) = Default::default();
+        self.cleared_strokes = 0;
     }
 
     /// The room's member count, if it is too large for names.

@@ -288,7 +288,8 @@ impl Logs {
         eventually("the edge admits members", connect).await;
     }
 
-    fn send_directory_with(&self, change: impl FnOnce(&mut Directory)) {
+    /// Sends them with a change of the directory.
+    pub fn send_directory_with(&self, change: impl FnOnce(&mut Directory)) {
         let mut directory = Directory::default();
         for relay in &self.relays {
             let info = info(

@@ -408,8 +408,9 @@ impl Replica {
         if let Some(Err(refusal)) = state_machine.map(|state| self.shares.admit(state, &command)) {
             return self.completed(token, Ok(Some(refusal)));
         }
+        let backbone = || self.node.backbone_version();
         let command = match state_machine {
-            Some(state) => rules::choose(state, &self.shares, command),
+            Some(state) => rules::choose(state, &self.shares, backbone, command),
             None => command,
         };
         let input = Input::Propose {

@@ -98,6 +98,12 @@ impl KeyedState {
         self.by_key.get(key)
     }
 
+    /// The keys that begin with this prefix, in order.
+    pub fn keys_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a String> {
+        let keys = self.by_key.range(prefix.to_owned()..).map(|(key, _)| key);
+        keys.take_while(move |key| key.starts_with(prefix))
+    }
+
     pub fn len(&self) -> usize {
         self.by_key.len()
     }

@@ -11,6 +11,7 @@ mod mentions;
 mod presence;
 mod retention;
 mod sessions;
+mod sheet;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +30,7 @@ pub use self::{
     budget::sheet_of,
     erasure::{begins_class, is_placeholder},
     retention::Retention,
+    sheet::{is_cleared_stroke, sheet_to_clear},
 };
 use self::{
     class::RoomClass,
@@ -114,13 +116,31 @@ impl Room {
         &mut self,
         now: Time,
         wall: u64,
-        mut message: Envelope,
+        message: Envelope,
         rules: Rules,
     ) -> Result<Accepted, Refusal> {
-        let (session, n) = (message.session, message.n);
         let digest = sessions::digest(&message);
-        if let Some(seq) = self.sessions.begin(&self.limits, now, session, n, digest)? {
+        if let Some(seq) = self.admit(now, &message, digest, rules)? {
             return Ok(Accepted { seq, new: None });
+        }
+        let message = self.accept(wall, message, digest);
+        Ok(Accepted {
+            seq: message.seq,
+            new: Some(message),
+        })
+    }
+
+    /// Checks a message against its session and the state. For a duplicate, returns the first copy's sequence number.
+    fn admit(
+        &mut self,
+        now: Time,
+        message: &Envelope,
+        digest: u64,
+        rules: Rules,
+    ) -> Result<Option<u64>, Refusal> {
+        let (session, n) = (message.session, message.n);
+        if let Some(seq) = self.sessions.begin(&self.limits, now, session, n, digest)? {
+            return Ok(Some(seq));
         }
         let checked = match self.sessions.known_conflict(session, n, digest) {
             Some(held) => Err(Refusal::Conflict {
@@ -128,15 +148,27 @@ impl Room {
                 held,
                 expected: message.expected.unwrap_or(0),
             }),
-            None => self.check(&message, rules).inspect_err(|refusal| {
+            None => self.check(message, rules).inspect_err(|refusal| {
                 if let Refusal::Conflict { held, .. } = refusal {
                     let (sessions, limits) = (&mut self.sessions, &self.limits);
                     sessions.add_conflict(limits, session, n, *held, digest);
                 }
             }),
         };
-        checked?;
+        checked.map(|()| None)
+    }
 
+    /// Appends a message that was admitted, and remembers the answer for its duplicates.
+    fn accept(&mut self, wall: u64, message: Envelope, digest: u64) -> Envelope {
+        let message = self.append(wall, message);
+        let (session, n) = (message.session, message.n);
+        self.sessions
+            .add_ack(&self.limits, session, n, message.seq, digest);
+        message
+    }
+
+    /// Gives a message its time and its sequence number, and applies it.
+    fn append(&mut self, wall: u64, mut message: Envelope) -> Envelope {
         self.time = self.time.max(wall);
         message.at = self.time;
         message.expected = None;
@@ -153,12 +185,7 @@ impl Room {
             }
             self.history.push(&self.retention, message.clone());
         }
-        self.sessions
-            .add_ack(&self.limits, session, n, message.seq, digest);
-        Ok(Accepted {
-            seq: message.seq,
-            new: Some(message),
-        })
+        message
     }
 
     fn check(&self, message: &Envelope, rules: Rules) -> Result<(), Refusal> {

@@ -1,3 +1,5 @@
+mod clearing;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -27,6 +29,7 @@ struct Leader {
     state: StateMachine,
     /// It applies its commands under the basic rules, as stored logs have them.
     is_basic: bool,
+    backbone: Version,
     n: u64,
 }
 
@@ -35,6 +38,7 @@ impl Leader {
         Leader {
             state: StateMachine::new(Limits::default()),
             is_basic: false,
+            backbone: CURRENT,
             n: 0,
         }
     }
@@ -51,7 +55,7 @@ impl Leader {
         let shares = Shares::count(&self.state, Tenancy::default());
         let proposed = |command| match self.is_basic {
             true => command,
-            false => choose(&self.state, &shares, command),
+            false => choose(&self.state, &shares, || self.backbone, command),
         };
         let mut refusals = Vec::new();
         for command in Vec::from_iter(commands.into_iter().map(proposed)) {

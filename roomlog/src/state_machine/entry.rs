@@ -36,6 +36,8 @@ pub struct Entry {
 pub enum Command {
     /// Append a message to its room.
     Publish(Envelope),
+    /// Delete the strokes of the sheet that a message names, and append the message.
+    ClearSheet(Envelope),
     /// These numbers of the session will never arrive: the edge refused the messages, or they were ephemeral.
     Skip {
         /// The room.
@@ -207,6 +209,10 @@ impl Entry {
                 out.put_u8(1);
                 message.encode(&mut out);
             }
+            Command::ClearSheet(message) => {
+                out.put_u8(20);
+                message.encode(&mut out);
+            }
             Command::Skip {
                 room,
                 session,
@@ -312,6 +318,7 @@ impl Entry {
         };
         let command = match kind {
             1 => Command::Publish(Envelope::decode(r.rest())?),
+            20 => Command::ClearSheet(Envelope::decode(r.rest())?),
             2 => Command::Skip {
                 room: get_room(&mut r)?,
                 session: SessionId(r.array("session")?),

@@ -183,6 +183,18 @@ impl StateMachine {
                 };
                 applied.answer = Some(answer);
             }
+            Command::ClearSheet(message) => {
+                let (name, session, n) = (message.room.clone(), message.session, message.n);
+                self.renew_if_held(&name);
+                let clear = |room: &mut Room, now, at| room.clear_sheet(now, at, message);
+                applied.answer = Some(match self.change(&name, 0, clear).flatten() {
+                    Ok((seq, published)) => {
+                        applied.published = published;
+                        Answer::Acked { session, n, seq }
+                    }
+                    Err(refusal) => refusal.answer(session, n),
+                });
+            }
             Command::Skip {
                 room,
                 session,

@@ -515,7 +515,7 @@ impl Command {
     /// The room that the command uses. It has no effect while the room is closed or in another group.
     pub(super) fn room_in_use(&self) -> Option<&RoomName> {
         match self {
-            Command::Publish(message) => Some(&message.room),
+            Command::Publish(message) | Command::ClearSheet(message) => Some(&message.room),
             Command::Classroom(command) => command.room_in_use(),
             Command::Skip { room, .. }
             | Command::QueryHeld { room, .. }

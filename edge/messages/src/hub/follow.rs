@@ -8,12 +8,13 @@ use longspan_proto::{
 };
 use longspan_relay::{forward::LocalEvent, node::RoomView};
 use longspan_roomlog::MESSAGES_PER_GROUP;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Hub;
 use crate::{
     context::Context,
     leader::{self, Leader, LeaderError},
+    reorder::Reorder,
     view::{Applied, View},
 };
 
@@ -94,8 +95,18 @@ impl Hub {
         };
         let mut log = leader.subscribe_log(&self.node, self.room(), seq);
         let mut ephemeral = leader.subscribe_ephemeral(&self.node, self.room());
+        let mut reorder = Reorder::default();
         loop {
+            while let Some(message) = reorder.pop(context.clock.now(), self.view(View::seq)) {
+                if self.apply(context, message) == Applied::Gap {
+                    self.load_state(leader).await?;
+                } else {
+                    backoff.reset();
+                }
+            }
+            let due = reorder.poll_timeout().map(|due| context.clock.instant(due));
             tokio::select! {
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 event = log.next() => match event {
                     // The leader no longer retains the message at this position.
                     Some(LocalEvent::Frame { group, index, frame, .. }) if frame.payload.is_empty() => {
@@ -103,14 +114,7 @@ impl Hub {
                             self.load_state(leader).await?;
                         }
                     }
-                    Some(LocalEvent::Frame { frame, .. }) => {
-                        let message = decode(frame.payload)?;
-                        if self.apply(context, message) == Applied::Gap {
-                            self.load_state(leader).await?;
-                        } else {
-                            backoff.reset();
-                        }
-                    }
+                    Some(LocalEvent::Frame { frame, .. }) => reorder.push(decode(frame.payload)?),
                     Some(LocalEvent::GroupDropped { .. }) => {
                         self.load_state(leader).await?;
                     }

@@ -176,3 +176,30 @@ fn a_grant_for_strokes_covers_their_bundles() {
     assert_eq!(test.draw(1, "state", "board/ink/1/a"), "sent");
     assert_eq!(test.draw(2, "state", "board/ink/2/a"), "forbidden_key");
 }
+
+#[test]
+fn only_a_member_who_may_erase_every_stroke_of_a_sheet_clears_it() {
+    let claim = |key: &str| {
+        let claim = json!({"publish": [{"topic": "board", "keys": [key]}]});
+        Grants::read(claim, "anna").unwrap()
+    };
+    let without_role = Grants::of_token(None, None, false, "anna").unwrap();
+    for (grants, expected) in [
+        (grants_of(Role::Teacher), "sent"),
+        (grants_of(Role::Assistant), "sent"),
+        (claim("board/stroke/1/*"), "sent"),
+        (grants_of(Role::Student), "forbidden_topic"),
+        (without_role, "forbidden_key"),
+        (claim("board/clear/*"), "forbidden_key"),
+        (claim("board/ink/*"), "forbidden_key"),
+        (claim("board/stroke/2/*"), "forbidden_key"),
+        (claim("board/stroke/1/"), "forbidden_key"),
+        (claim("board/stroke/1/$member*"), "forbidden_key"),
+    ] {
+        let mut test = Fixture::joined(Limits::default(), grants.clone());
+        test.set("li", "room/pen/anna", json!({}));
+        let clear =
+            json!({"t": "pub", "n": 1, "class": "state", "topic": "board", "key": "board/clear/1"});
+        assert_eq!(outcome(&test.receive(clear)), expected, "{grants:?}");
+    }
+}

@@ -473,3 +473,19 @@ impl Reader {
         true
     }
 }
+
+#[test]
+fn the_deletions_that_clear_a_sheet_cause_no_gap() {
+    let mut view = view();
+    let (mut member, mut slow) = (view.latest(), view.latest());
+    apply(&mut view, 1..=1);
+    for seq in 2..=7 {
+        let deletion = message(seq, Some(&format!("board/stroke/1/{seq}")), "");
+        view.apply(Envelope { n: 0, ..deletion });
+    }
+    apply(&mut view, 8..=8);
+    assert_eq!(next(&view, &mut member), "1 2 3 4 5 6 7 8");
+    apply(&mut view, 9..=12);
+    assert_eq!(next(&view, &mut slow), "gap 1-12");
+    assert_eq!((view.events.len(), view.cleared_strokes), (4, 0));
+}
