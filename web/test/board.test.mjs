@@ -5,6 +5,7 @@ import { load } from "./module.mjs";
 const schema = await load("../client/src/classroom.ts");
 const { ShownState } = await load("classroom/shown-state.ts");
 const { BOARD, fitted, moved, pageRect } = await load("classroom/board/geometry.ts");
+const { Edits } = await load("classroom/board/edits.ts");
 const { Ink } = await load("classroom/board/ink.ts");
 const { simplified } = await load("classroom/board/shapes.ts");
 const { textStrokes } = await load("classroom/board/wrap.ts");
@@ -65,6 +66,22 @@ test("erasing from a bundle keeps its other strokes in place, and nobody adds to
   assert.deepEqual(ink.marks("2").map(({ stroke }) => stroke.points[0]), [2, 3, 4]);
   for (const message of schema.eraseMarks(state, ink.marks("2"))) apply(message);
   assert.equal(state.size, 2_000);
+});
+
+test("a teacher clears a sheet with one message and can undo that, and a student erases only her own strokes", () => {
+  const { shown, apply, ink } = room();
+  apply(schema.stroke(1, "a", line(1, 1)));
+  apply(schema.stroke(1, "b", line(2, 2)), "anna");
+  const sent = [];
+  const editsOf = (member) => new Edits({ ...member, shown, publish: (message) => sent.push(message) }, ink);
+  editsOf({ names: ["anna"], isTeacher: false }).clear("1");
+  assert.deepEqual(sent.splice(0), [schema.stroke(1, "b", null)]);
+  const edits = editsOf(teacher("li"));
+  edits.clear("1");
+  assert.deepEqual(sent.splice(0), [{ topic: "board", class: "state", key: "board/clear/1", body: null }]);
+  for (const id of ["a", "b"]) apply(schema.stroke(1, id, null));
+  edits.undo("1");
+  assert.deepEqual(sent.map(({ body }) => body), [line(1, 1), line(2, 2)]);
 });
 
 test("a page has its slide's shape, unless a stroke is beside the slide", () => {

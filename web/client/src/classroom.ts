@@ -87,7 +87,9 @@ export const turnTo = (body: Page) => state("board", "board/page", body);
 /** `page`: the number of a blank page, or a `sheetOf`. */
 export const stroke = (page: number | string, id: string, body: Stroke | null) => state("board", `board/stroke/${page}/${id}`, body);
 export const bundle = (sheet: string, id: string, body: Bundle | null) => state("board", `board/ink/${sheet}/${id}`, body);
-/** Announces that all strokes of a sheet up to a revision are being erased, which takes a message for each key. */
+/** Erases all strokes of a sheet at once. Members receive a deletion of each key, and then this message. */
+export const clearSheet = (sheet: string) => state<never>("board", `board/clear/${sheet}`, null);
+/** @deprecated It erases nothing, and the classroom page ignores it. Use `clearSheet`. */
 export const clearing = (sheet: string, revision: number): Message => ({ topic: "board", class: "ephemeral", key: "board/clear", body: { sheet, revision } });
 /** A null body shows the whole page. */
 export const showView = (body: View | null) => state("board", "board/view", body);

@@ -13,7 +13,7 @@ import { DeckDialog } from "./deck-dialog";
 import { getSlide, MAX_SLIDES, type Pace } from "./decks";
 import { Edits } from "./edits";
 import { clamp, pageRect } from "./geometry";
-import { Ink, lastRevision } from "./ink";
+import { Ink } from "./ink";
 import { Layer } from "./paint";
 import { Pen, type Surface } from "./pen";
 import { SlideLoader } from "./slide-loader";
@@ -44,8 +44,6 @@ export class Board implements Surface {
   }, () => this.redraw());
   /** Strokes in progress, by member. */
   private readonly pens = new Map<string, schema.Stroke & { sheet: string; at: number }>();
-  /** Strokes that somebody has begun to erase are hidden while those messages keep coming. */
-  private clearing: { sheet?: string; revision?: number; at: number } | null = null;
   private expiry: ReturnType<typeof setTimeout> | undefined;
   private frame = 0;
   private drawn = { sheet: "", mayDraw: false };
@@ -63,10 +61,7 @@ export class Board implements Surface {
     expand("overview", isLarge.matches);
     byId("page-back").addEventListener("click", () => this.turnTo(this.page.page - 1));
     byId("page-on").addEventListener("click", () => this.turnTo(this.page.page + 1));
-    byId("wipe").addEventListener("click", () => {
-      void lesson.publish(schema.clearing(this.sheet, lastRevision(lesson.shown.sheet(this.sheet).entries)));
-      edits.erase(edits.begin(this.sheet), () => true);
-    });
+    byId("wipe").addEventListener("click", () => edits.clear(this.sheet));
     byId("undo").addEventListener("click", () => edits.undo(this.sheet));
     document.addEventListener("keydown", (event) => {
       const { key, altKey, ctrlKey, metaKey, shiftKey } = event;
@@ -105,8 +100,6 @@ export class Board implements Surface {
     if (key === "board/page" && this.isUsed) this.lesson.announce(this.pageText());
     const now = this.lesson.replay ? at : Date.now();
     if (sheetIn(key) !== undefined) this.pens.delete(from);
-    if (key === "board/clear") this.clearing = { ...body as object, at: now };
-    else if (this.clearing && body === null) this.clearing.at = now;
     if (key.startsWith("board/pen/") && schema.isStroke(body)) {
       this.isOpened = true;
       this.pens.set(from, { ...body, sheet: schema.sheetOf(body as schema.Stroke & schema.Page), at: now });
@@ -124,7 +117,6 @@ export class Board implements Surface {
   reset(): void {
     this.pens.clear();
     this.isOpened = false;
-    this.clearing = null;
   }
 
   /** Draws with the next frame. */
@@ -145,7 +137,7 @@ export class Board implements Surface {
     const [slide] = slides;
     const image = slide === undefined ? undefined : this.slides.get(slide);
     const isLoading = slide !== undefined && !image;
-    const strokes = this.strokesOf(sheet);
+    const strokes = this.ink.marks(sheet).map(({ stroke }) => stroke);
     update(byId("slide-note"), [isLoading && t(image === null ? "slideFailed" : "loading")]);
     Object.assign(this.canvas.dataset, { slide: image ? slide : "", strokes: strokes.length });
     this.drawControls(strokes);
@@ -155,19 +147,12 @@ export class Board implements Surface {
     viewport.show(sheet, rect);
     for (const [member, pen] of this.pens) if (now - pen.at > PEN_MS) this.pens.delete(member);
     clearTimeout(this.expiry);
-    if (this.pens.size > 0 || this.clearing) this.expiry = setTimeout(() => this.redraw(), PEN_MS / 4);
+    if (this.pens.size > 0) this.expiry = setTimeout(() => this.redraw(), PEN_MS / 4);
     this.layers.finished.paint(viewport.view, viewport.scale, image, strokes);
     const moving = [...this.pens.values()].filter((pen) => pen.sheet === sheet);
     byId("moving").hidden = moving.length === 0;
     if (moving.length > 0) this.layers.moving.paint(viewport.view, viewport.scale, null, moving);
     this.thumbnails.draw(shown, !isTeacher ? 0 : Math.min(lastPage, (Number(shown.pages) || shown.page) + 1), isStaff && !isLoading);
-  }
-
-  private strokesOf(sheet: string): schema.Stroke[] {
-    if (this.clearing && this.lesson.now - this.clearing.at > PEN_MS) this.clearing = null;
-    const { entries } = this.lesson.shown.sheet(sheet);
-    const isCleared = (key: string) => this.clearing?.sheet === sheet && Number(entries.get(key)?.revision) <= Number(this.clearing.revision);
-    return this.ink.marks(sheet).filter(({ key }) => !isCleared(key)).map(({ stroke }) => stroke);
   }
 
   private drawControls(strokes: readonly schema.Stroke[]): void {

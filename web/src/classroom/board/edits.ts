@@ -37,6 +37,15 @@ export class Edits {
     this.remove(sheet, marks);
   }
 
+  /** Erases all that this member may: a student's own strokes one by one, and for a teacher the whole sheet with one message. */
+  clear(sheet: string): void {
+    const edit = this.begin(sheet);
+    if (this.lesson.isTeacher) {
+      edit.removed = this.ink.marks(sheet).map(({ stroke }) => stroke);
+      void this.lesson.publish(schema.clearSheet(sheet));
+    } else this.erase(edit, () => true);
+  }
+
   /** Reverts the newest edit of a sheet. Without one, as after a reload, it removes the newest stroke. */
   undo(sheet: string): void {
     const [edit] = this.edits.filter((other) => other.sheet === sheet && other.added.length + other.removed.length > 0).slice(-1);

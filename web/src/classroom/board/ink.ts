@@ -14,7 +14,7 @@ const BUNDLE_LENGTH = 1_200;
 export const isSame = (a: schema.Stroke, b: schema.Stroke | undefined): boolean => a === b || (
   a.color === b?.color && a.width === b.width && a.text === b.text && a.points.length === b.points.length && a.points.every((value, i) => value === b.points[i]));
 
-export const lastRevision = (entries: State): number => Math.max(0, ...Array.from(entries.values(), ({ revision }) => revision));
+const lastRevision = (entries: State): number => Math.max(0, ...Array.from(entries.values(), ({ revision }) => revision));
 
 export class Ink {
   /** The ID of the bundle to which strokes are added. */
