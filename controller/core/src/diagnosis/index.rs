@@ -6,7 +6,7 @@ use std::{
 };
 
 use longspan_proto::ids::NodeId;
-use longspan_telemetry::{Body, Failover, Feed, Link, Lost, Node, Player, Row, Session};
+use longspan_telemetry::{Body, Failover, Feed, Link, Lost, Node, Player, Row, Session, Traffic};
 
 /// A record's body, with its node and its span.
 #[derive(Debug)]
@@ -59,6 +59,8 @@ pub(super) struct Index<'a> {
     pub links: Table<'a, Pair<'a>, Link>,
     pub nodes: Table<'a, &'a str, Node>,
     pub lost: Table<'a, &'a str, Lost>,
+    /// The room's traffic, by receiver.
+    pub traffic: Table<'a, &'a str, Traffic>,
 }
 
 /// The records of a key.
@@ -70,6 +72,11 @@ pub(super) fn rows<'t, 'a, K: Ord, T>(table: &'t Table<'a, K, T>, key: K) -> &'t
 pub(super) fn is_near(a: &Range<u64>, b: &Range<u64>, slack_ms: i64) -> bool {
     a.start < b.end.saturating_add_signed(slack_ms)
         && b.start < a.end.saturating_add_signed(slack_ms)
+}
+
+/// The time that two spans have in common.
+pub(super) fn overlap_ms(a: &Range<u64>, b: &Range<u64>) -> u64 {
+    a.end.min(b.end).saturating_sub(a.start.max(b.start))
 }
 
 impl<'a> Index<'a> {
@@ -107,6 +114,7 @@ impl<'a> Index<'a> {
                 Some(Body::Lost(it)) => add(&mut index.lost, node, row, it),
                 Some(Body::Traffic(it)) if !record.room.is_empty() => {
                     nets.entry((node, &it.to)).or_default().insert(&it.net);
+                    add(&mut index.traffic, &*it.to, row, it);
                 }
                 _ => {}
             }
@@ -129,10 +137,11 @@ impl<'a> Index<'a> {
     }
 }
 
-/// Ends a viewer's sessions where she was last heard. An edge goes on sending to a closed tab until its timeout.
+/// Ends a viewer's sessions where she was last heard. An edge goes on sending to a closed tab until its timeout, or
+/// until the room ends.
 fn cut_at_departures(sessions: &mut Vec<Seen<Session>>) {
-    let timed_out = sessions.iter().filter(|it| it.silent_ms > 0);
-    let departures: BTreeMap<_, _> = timed_out
+    let silent = sessions.iter().filter(|it| it.silent_ms > 0);
+    let departures: BTreeMap<_, _> = silent
         .map(|it| {
             (
                 (it.node, it.id),

@@ -1,6 +1,6 @@
 //! Explains interruptions of playback from the nodes' records. Pure.
 //!
-//! * `index`: sorts the records by what they describe; `describe`: says what one shows.
+//! * `index`: sorts the records by what they describe; `describe`: says what one shows; `outage`: finds when a node was down.
 //! * `path`: finds what interrupted a stream on its way to an edge; `viewer`: adds a viewer's own part.
 //! * `timeline`: the same records as lanes. [`quality`]: the figures that are kept of a class.
 //! * [`link_history`]: one link over time.
@@ -8,6 +8,7 @@
 mod describe;
 mod index;
 pub mod link_history;
+mod outage;
 mod path;
 pub mod quality;
 #[cfg(test)]

@@ -10,14 +10,15 @@ use std::{
 };
 
 use longspan_api::{Cause, Evidence, Level};
-use longspan_telemetry::{Failover, Feed, Link, Node, STALL_MS};
+use longspan_telemetry::{Failover, Feed, Link, Node, STALL_MS, Session};
 
 use super::{
     Finding, Media,
     describe::{
         Describe, gap_ms, is_full, is_noticed, is_stopped, link_state, lost_ms, name, seconds,
     },
-    index::{Index, Pair, Seen, hops, is_near, rows},
+    index::{Index, Pair, Seen, hops, is_near, overlap_ms, rows},
+    outage::outages,
 };
 
 /// How long a stream may take to recover from a fault, and how much nodes' clocks may differ, in ms.
@@ -46,16 +47,17 @@ fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
     let ages = feeds.iter().filter(|it| it.age_ms > 0).map(|it| it.age_ms);
     let usual_age_ms = ages.min().unwrap_or(0);
     let mut all = publisher_ends(index, key.1);
+    let mut stall = LastStall::default();
     for (at, feed) in feeds.iter().enumerate() {
-        // Frames that waited during a stall are old, which is no further interruption.
-        let waited_ms = feeds[..at].last().map_or(0, |it| it.stalled_ms);
-        let expected_ms = usual_age_ms.saturating_add(waited_ms);
+        let expected_ms = usual_age_ms.saturating_add(stall.waited_ms);
         let late_ms = Some(feed.age_ms.saturating_sub(expected_ms)).filter(|it| *it > LATE_MS);
         let dropped_ms = match u64::from(lost_ms(feed)) {
             // Stored records of early releases count only groups.
             0 if feed.dropped_groups > 0 && feed.playtimes() == [[0; 3]; 2] => STALL_MS,
-            lost_ms => lost_ms.min(feed.span.end - feed.span.start),
+            lost_ms => (lost_ms.saturating_sub(stall.undropped_ms.into()))
+                .min(feed.span.end - feed.span.start),
         };
+        stall = stall.after(feed);
         let paths = feeds[at.saturating_sub(1)..=at]
             .iter()
             .map(|it| &it.body().path[..]);
@@ -82,6 +84,29 @@ fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
         all.extend(findings);
     }
     all
+}
+
+/// The stall before a record. Its frames arrive old or count as dropped only when it is over, which is no further interruption.
+#[derive(Default)]
+struct LastStall {
+    waited_ms: u32,
+    /// The part for which no dropped frames have been counted yet.
+    undropped_ms: u32,
+}
+
+impl LastStall {
+    fn after(self, feed: &Seen<Feed>) -> LastStall {
+        let continues = u64::from(feed.first_stall_ms) + STALL_MS > feed.span.end - feed.span.start;
+        let before = if continues { self } else { Self::default() };
+        let undropped_ms = before.undropped_ms.saturating_add(feed.stalled_ms);
+        LastStall {
+            waited_ms: before.waited_ms.saturating_add(feed.stalled_ms),
+            undropped_ms: match i64::from(feed.last_stall_ms) < AFTERMATH_MS {
+                true => undropped_ms.saturating_sub(lost_ms(feed)),
+                false => 0,
+            },
+        }
+    }
 }
 
 /// A publisher that left interrupted the stream until the next one came.
@@ -115,6 +140,21 @@ fn publisher_ends<'a>(index: &Index<'a>, stream: &'a str) -> Vec<Finding> {
     ended.collect()
 }
 
+/// A publisher's gap without the part that its previous record has. A single track's gap is noticed later than a stall, so
+/// its start may be recorded again.
+fn new_gap_ms(all: &[Seen<Session>], row: &Seen<Session>) -> u32 {
+    let before = all[..all.partition_point(|other| other.span.end < row.span.end)]
+        .iter()
+        .rfind(|other| (other.node, other.id) == (row.node, row.id));
+    let repeated_ms = before
+        .filter(|before| before.last_stall_ms == 0 && row.stalled_ms > 0)
+        .map_or(0, |before| {
+            let track_ms = before.audio_stalled_ms.max(before.video_stalled_ms);
+            before.stalled_ms.saturating_sub(track_ms)
+        });
+    gap_ms(row).saturating_sub(repeated_ms).max(row.stalled_ms)
+}
+
 /// One record of the stream's arrival.
 struct Span<'i, 'a> {
     index: &'i Index<'a>,
@@ -132,8 +172,9 @@ impl<'i, 'a> Span<'i, 'a> {
             .iter()
             .filter_map(|it| it.first())
             .map(String::as_str);
-        let edges = origins.chain([self.feed.node]);
-        let cause = (self.overload(edges))
+        let edges = origins.clone().chain([self.feed.node]);
+        let cause = (self.outage(origins))
+            .or_else(|| self.overload(edges))
             .or_else(|| self.publisher())
             .or_else(|| self.failover())
             .or_else(|| self.overload(self.nodes()).filter(|_| self.lost_ms > 0))
@@ -233,6 +274,18 @@ impl<'i, 'a> Span<'i, 'a> {
         self.finding(cause, node, lost_ms, phrase, load.evidence())
     }
 
+    /// The links from a publisher's edge go down with it, and are not to blame.
+    fn outage(&self, origins: impl Iterator<Item = &'a str>) -> Option<Finding> {
+        let lost_ms = Some(self.lost_ms).filter(|ms| *ms > 0)?;
+        let mut all = origins.flat_map(|origin| outages(self.index, origin));
+        let outage = all.find(|outage| self.is_near(&outage.time))?;
+        let (edge, seen) = (outage.last.node, outage.last.evidence());
+        let phrase = format!("{}, which disconnected the publisher", outage.phrase());
+        let mut finding = self.finding(Cause::Failover, edge, lost_ms, phrase, seen);
+        finding.evidence.extend(outage.next.map(Seen::evidence));
+        Some(finding)
+    }
+
     /// A node that is short of CPU refuses and ends subscriptions.
     fn busy_node(&self) -> Option<Finding> {
         let load = self.loads(self.nodes(), Level::Degraded)?;
@@ -244,8 +297,10 @@ impl<'i, 'a> Span<'i, 'a> {
         let all = rows(&self.index.nodes, load.node).iter();
         let near = all.filter(|it| self.is_near(&it.span));
         let stalled_ms: u64 = near.map(|it| u64::from(it.stalled_ms)).sum();
-        // Another node's delay shows in the stream if it matters.
-        let lost_ms = match load.node == self.feed.node {
+        let is_start = (outages(self.index, load.node).iter())
+            .any(|outage| outage.next.is_some_and(|next| next.span == load.span));
+        // Another node's delay shows in the stream if it matters. So does a slow start, during which an edge has no viewers.
+        let lost_ms = match load.node == self.feed.node && !is_start {
             true => self.lost_by(&load.span, load.stalled_ms),
             false => self.lost_ms,
         };
@@ -258,8 +313,10 @@ impl<'i, 'a> Span<'i, 'a> {
     }
 
     fn publisher(&self) -> Option<Finding> {
-        let all = rows(&self.index.publishers, &*self.feed.body().stream).iter();
+        let all = rows(&self.index.publishers, &*self.feed.body().stream);
+        let gap_ms = |row: &Seen<Session>| new_gap_ms(all, row);
         let near: Vec<_> = all
+            .iter()
             .filter(|it| self.is_near(&it.span) && gap_ms(it) > 0)
             .collect();
         let worst = near.iter().max_by_key(|it| gap_ms(it))?;
@@ -289,7 +346,8 @@ impl<'i, 'a> Span<'i, 'a> {
             // Its edge replaces video that has stopped, so the stream's own record may have no stall.
             let times = near
                 .iter()
-                .filter_map(|it| it.time_before(it.first_stall_ms, it.last_stall_ms));
+                .filter_map(|it| it.time_before(it.first_stall_ms, it.last_stall_ms))
+                .filter(|time| is_near(time, &self.feed.span, 0));
             let times = times
                 .chain(finding.stalled.clone())
                 .filter(|_| media == Media::Both);
@@ -342,7 +400,9 @@ impl<'i, 'a> Span<'i, 'a> {
         })?;
         let link = self.worst_link_near(|span| is_near(span, &moved.span, AFTERMATH_MS));
         let link = link.or_else(|| self.link_left(moved).filter(|it| it.from == from));
-        let lost_ms = self.lost_ms.max(moved.took_ms.into()).max(1);
+        // A move that has waited for a link is in the stream's earlier records too.
+        let took_ms = u64::from(moved.took_ms).min(overlap_ms(&moved.span, &self.feed.span));
+        let lost_ms = self.lost_ms.max(took_ms).max(1);
         // A path that still delivers is left make before break.
         let has_failed = matches!(&*moved.cause, "silence" | "one_way")
             && link.is_some_and(|link| !self.is_only_degraded(link));

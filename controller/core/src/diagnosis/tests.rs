@@ -408,6 +408,185 @@ fn a_restarted_edge_is_told_from_one_that_could_not_write_its_records() {
     }
 }
 
+/// Kills a node at `killed_ms`, and starts it again at `back_ms`. Its link to the relay is down meanwhile.
+fn crash(records: &mut Vec<(NodeId, Row)>, node: &str, killed_ms: u64, back_ms: u64) {
+    records.retain(|(own, row)| **own != *node || !(killed_ms..back_ms).contains(&row.at_ms));
+    for (own, row) in records.iter_mut() {
+        if **own == *node && row.at_ms > back_ms {
+            row.span_ms = row.span_ms.min(row.at_ms - back_ms);
+        }
+    }
+    for at_ms in [10_000, 20_000, 30_000] {
+        let down_ms = at_ms
+            .min(back_ms + 500)
+            .saturating_sub(killed_ms.max(at_ms - 10_000));
+        let link = Body::Link(Link {
+            from: node.into(),
+            net: "internet".into(),
+            rtt_ms: if down_ms < 10_000 { 1.0 } else { 0.0 },
+            down_ms: down_ms as u32,
+            ..Link::default()
+        });
+        records.push((
+            "relay".parse().unwrap(),
+            Row::new(at_ms, 10_000, None, link),
+        ));
+    }
+}
+
+fn verdict(records: &[(NodeId, Row)]) -> (Cause, String, u64) {
+    let why = diagnose(records, 0..30_000, Some("anna"));
+    let culprit = why.culprit.unwrap_or_default();
+    (why.cause, culprit, why.members[0].interrupted_ms)
+}
+
+#[test]
+fn the_crash_of_a_viewers_edge_is_dated_by_its_link() {
+    for (killed_ms, back_ms) in [(18_000, 24_000), (12_000, 17_000), (16_000, 99_000)] {
+        let mut records = records(|at_ms, _, body| {
+            // Its slow start is part of the outage.
+            if let (Body::Node(node), true) = (body, (back_ms..back_ms + 10_000).contains(&at_ms)) {
+                (node.stalled_ms, node.stopped_ms) = (2_000, 2_000);
+            }
+        });
+        crash(&mut records, "edge", killed_ms, back_ms);
+        let lost_ms = back_ms.min(30_000) - killed_ms;
+        assert_eq!(verdict(&records), (Cause::Failover, "edge".into(), lost_ms));
+    }
+}
+
+#[test]
+fn a_viewer_whose_first_session_was_lost_in_a_crash_is_known_by_the_traffic_to_her_edge() {
+    for (bytes, interrupted_ms) in [(100_000, 6_000), (0, 0)] {
+        let mut records = records(|_, _, body| {
+            if let Body::Traffic(traffic) = body {
+                traffic.bytes = bytes;
+            }
+        });
+        records.retain(|(_, row)| row.at_ms > 10_000 || matches!(row.body, Some(Body::Node(_))));
+        crash(&mut records, "edge", 18_000, 24_000);
+        assert_eq!(verdict(&records).2, interrupted_ms);
+    }
+}
+
+#[test]
+fn the_crash_of_a_publishers_edge_is_not_blamed_on_its_link() {
+    let mut records = records(|at_ms, _, body| match (body, at_ms) {
+        (Body::Feed(feed), 20_000) => feed.stalled_ms = 6_000,
+        (Body::Feed(feed), 30_000) => feed.stalled_ms = 2_000,
+        _ => {}
+    });
+    for at_ms in [10_000, 20_000, 30_000] {
+        let load = Row::new(at_ms, 10_000, None, Body::Node(Node::default()));
+        records.push(("origin".parse().unwrap(), load));
+    }
+    crash(&mut records, "origin", 14_000, 21_000);
+    assert_eq!(verdict(&records), (Cause::Failover, "origin".into(), 8_000));
+}
+
+#[test]
+fn a_stall_in_several_records_counts_once() {
+    let mut records = records(|at_ms, _, body| match (body, at_ms) {
+        (Body::Feed(feed), 10_000) => (feed.stalled_ms, feed.first_stall_ms) = (3_000, 3_000),
+        (Body::Feed(feed), 20_000) => (feed.stalled_ms, feed.first_stall_ms) = (10_000, 10_000),
+        (Body::Feed(feed), _) => {
+            (feed.stalled_ms, feed.video_lost_ms, feed.age_ms) = (2_000, 15_000, 15_080)
+        }
+        (Body::Link(link), _) => link.down_ms = 2_000,
+        _ => {}
+    });
+    let moved = Body::Failover(Failover {
+        stream: "camera".into(),
+        cause: "silence".into(),
+        to: "other".into(),
+        took_ms: 15_000,
+    });
+    records.push((
+        "edge".parse().unwrap(),
+        Row::new(22_000, 15_000, None, moved),
+    ));
+    assert_eq!(verdict(&records).2, 15_000);
+}
+
+#[test]
+fn a_publishers_stall_counts_once_although_its_tracks_are_recorded_later() {
+    let records = records(|at_ms, _, body| match (body, at_ms) {
+        (Body::Publisher(it), 10_000) => (it.stalled_ms, it.first_stall_ms) = (2_000, 2_000),
+        (Body::Publisher(it), 20_000) => (it.stalled_ms, it.video_stalled_ms) = (4_000, 6_000),
+        _ => {}
+    });
+    assert_eq!(
+        verdict(&records),
+        (Cause::Publisher, "teacher".into(), 6_000)
+    );
+}
+
+#[test]
+fn a_viewers_stall_includes_the_time_in_which_her_socket_filled() {
+    // The second rate would need 12 s.
+    for (sent_bytes, interrupted_ms) in [(245_760, 6_000), (40_960, 7_000), (4_915_200, 4_100)] {
+        let records = records(|at_ms, _, body| {
+            if let Body::Session(it) = body {
+                it.sent_bytes = sent_bytes;
+                if at_ms == 20_000 {
+                    (it.stalls, it.stalled_ms) = (1, 4_000);
+                    (it.first_stall_ms, it.last_stall_ms) = (5_000, 1_000);
+                }
+            }
+        });
+        assert_eq!(
+            verdict(&records),
+            (Cause::Viewer, "anna".into(), interrupted_ms)
+        );
+    }
+}
+
+#[test]
+fn a_viewer_who_is_away_during_a_stall_lacks_nothing() {
+    let mut records = records(|at_ms, _, body| match (body, at_ms) {
+        (Body::Session(session), 10_000) => session.end = "closed".into(),
+        (Body::Feed(it), 20_000) => {
+            (it.stalled_ms, it.first_stall_ms, it.last_stall_ms) = (4_000, 8_000, 4_000)
+        }
+        _ => {}
+    });
+    for (_, row) in &mut records {
+        if let (Some(Body::Session(_)), 20_000) = (&row.body, row.at_ms) {
+            row.span_ms = 3_000;
+        }
+    }
+    assert_eq!(verdict(&records).2, 0);
+}
+
+#[test]
+fn a_publishers_stall_does_not_date_one_that_begins_after_the_viewer_has_left() {
+    let mut records = records(|at_ms, _, body| match (body, at_ms) {
+        (Body::Publisher(it), 20_000) => {
+            (it.stalled_ms, it.first_stall_ms, it.last_stall_ms) = (6_000, 9_000, 3_000)
+        }
+        (Body::Feed(it), 30_000) => (it.stalled_ms, it.first_stall_ms) = (5_000, 5_000),
+        _ => {}
+    });
+    for (_, row) in &mut records {
+        if let (Some(Body::Session(_)), 30_000) = (&row.body, row.at_ms) {
+            (row.at_ms, row.span_ms) = (25_000, 5_000);
+        }
+    }
+    assert_eq!(verdict(&records).2, 6_000);
+}
+
+#[test]
+fn a_short_stall_of_the_stream_does_not_hide_a_viewers_packet_loss() {
+    let why = lesson(Some("anna"), |_, body| match body {
+        Body::Link(link) => link.down_ms = 800,
+        Body::Feed(feed) => feed.stalled_ms = 800,
+        Body::Session(session) => session.loss = Some(1.0),
+        Body::Player(player) => player.stalled_ms = 6_000,
+        _ => {}
+    });
+    assert_eq!(why.cause, Cause::Viewer, "{}", why.summary);
+}
+
 #[test]
 fn somebody_who_did_not_watch_has_no_records() {
     assert_eq!(lesson(Some("chen"), |_, _| {}).cause, Cause::NoRecords);

@@ -11,8 +11,9 @@ use longspan_telemetry::{Player, STALL_MS, Session};
 use super::{
     Finding, Media,
     describe::{Describe, name},
-    index::{Index, Pair, Seen, is_near, rows},
+    index::{Index, Pair, Seen, is_near, overlap_ms, rows},
     main_finding,
+    outage::{Outage, SEAM_MS, outages},
 };
 
 /// A player freezes at most this long after the cause, in ms: HLS has the longest buffer.
@@ -21,8 +22,13 @@ const BUFFER_MS: u64 = 15_000;
 const REPEATED_MS: i64 = 2_000;
 /// If half of a stream's viewers at an edge are slow together, and at least so many, it is not their own fault.
 const CROWD: u32 = 3;
-/// A running node's consecutive records are at most this far apart, in ms.
-const SEAM_MS: u64 = 500;
+/// What an edge writes to a TCP connection that has stopped before that blocks. The kernel checks its limit of unsent bytes
+/// only when a segment of 32 to 64 KiB is full.
+const SOCKET_BYTES: u64 = 48 * 1024;
+/// The time that this takes is an estimate, so at most this much of it counts, in ms.
+const MAX_BUFFERED_MS: u64 = 3_000;
+/// A client is back this long after its edge at the latest, in ms.
+const RECONNECT_MS: u64 = 5_000;
 
 pub(super) struct Viewer<'a> {
     pub quality: MemberQuality,
@@ -67,14 +73,13 @@ impl<'a> Viewer<'a> {
             }
             let connections: Vec<_> = sessions
                 .iter()
-                .filter_map(|it| connection(index, it, fallen_behind(it, &sessions, &own), &own))
+                .filter_map(|it| connection(index, it, &sessions, &own))
                 .collect();
             own.extend(connections);
-            own.extend(
-                sessions
-                    .iter()
-                    .filter_map(|it| restart(index, it, &sessions)),
-            );
+            for (edge, _) in feeds.iter().filter(|it| it.1 == stream) {
+                let outages = outages(index, edge);
+                own.extend((outages.iter()).filter_map(|outage| restart(index, outage, &sessions)));
+            }
             let frozen = freezes(players, stream);
             let frozen_ms = frozen.iter().map(|it| u64::from(it.stalled_ms)).sum();
             let unexplained: Vec<_> = frozen
@@ -126,11 +131,42 @@ fn while_watching(finding: &Finding, sessions: &[&Seen<Session>]) -> Finding {
     let left_ms = spans().map(|span| span.end).max().unwrap_or(0);
     let time = finding.stalled.as_ref().unwrap_or(&finding.span);
     let there = came_ms.max(time.start)..left_ms.min(time.end);
+    // One who left during the interruption may have done so because of it.
+    let before = (sessions.iter()).rfind(|session| session.span.start <= time.start);
+    let has_left = before.is_some_and(|session| {
+        session.span.end + SEAM_MS < time.start && (session.is_cut || session.end == "closed")
+    });
+    let is_open = |span: &&Range<u64>| span.end > time.start;
+    let there = match spans().filter(is_open).map(|span| span.start).min() {
+        Some(back_ms) if has_left => back_ms..there.end,
+        _ => there,
+    };
     let mut own = finding.clone();
     if there != *time {
-        own.lost_ms = own.lost_ms.min(there.end.saturating_sub(there.start));
+        own.lost_ms = own.lost_ms.min(overlap_ms(&there, time));
     }
     own
+}
+
+/// For how long a viewer's connection had been stalled before its edge noticed that, in ms.
+fn buffered_ms(session: &Seen<Session>, sessions: &[&Seen<Session>], path: &[Finding]) -> u64 {
+    let stall = session.time_before(session.first_stall_ms, session.last_stall_ms);
+    let Some(stall) = stall.filter(|_| session.stalls > 0) else {
+        return 0;
+    };
+    let own = (sessions.iter()).filter(|it| (it.node, it.id) == (session.node, session.id));
+    let bytes: u64 = own.clone().map(|it| it.sent_bytes).sum();
+    let watched_ms: u64 = own.clone().map(|it| it.span.end - it.span.start).sum();
+    let filling_ms = (SOCKET_BYTES * watched_ms).checked_div(bytes).unwrap_or(0);
+    // The buffer was not empty while she was slow, and a burst fills it at her start and after a stall of the stream.
+    let slow = own.clone().filter(|it| it.is_slow() || it.is_behind());
+    let stalls = path.iter().filter_map(|finding| finding.stalled.as_ref());
+    let full_ms = (slow.map(|it| it.span.end))
+        .chain(own.map(|it| it.span.start).min())
+        .chain(stalls.map(|time| time.end))
+        .filter(|at_ms| *at_ms <= stall.start)
+        .max();
+    (filling_ms.min(MAX_BUFFERED_MS)).min(stall.start - full_ms.unwrap_or(stall.start))
 }
 
 /// By how much a viewer fell behind in one record, in ms. A player that reads at its own pace stays behind after a stall of
@@ -158,9 +194,10 @@ fn fallen_behind(session: &Seen<Session>, sessions: &[&Seen<Session>], path: &[F
 fn connection<'a>(
     index: &Index<'a>,
     session: &Seen<'a, Session>,
-    behind_ms: u64,
+    sessions: &[&Seen<'a, Session>],
     path: &[Finding],
 ) -> Option<Finding> {
+    let behind_ms = fallen_behind(session, sessions, path);
     let is_now = |span: &Range<u64>| span.contains(&session.span.end.saturating_sub(1));
     let is_overload = |it: &Finding| {
         matches!(it.cause, Cause::Overload | Cause::Stopped) && it.lost_ms > 0 && is_now(&it.span)
@@ -168,7 +205,8 @@ fn connection<'a>(
     let lost_ms = match session.level() {
         _ if session.is_cut => return None,
         Level::Failed if !path.iter().any(is_overload) => {
-            u64::from(session.stalled_ms).max(behind_ms).max(STALL_MS)
+            let stalled_ms = u64::from(session.stalled_ms) + buffered_ms(session, sessions, path);
+            stalled_ms.max(behind_ms).max(STALL_MS)
         }
         Level::Degraded if behind_ms > STALL_MS => behind_ms,
         Level::Degraded => 0,
@@ -203,26 +241,37 @@ fn connection<'a>(
     Some(finding)
 }
 
-/// Finds that a session's record is its last one because its edge stopped running. `sessions`: all of the viewer's of
-/// that stream. The time includes what an edge that was killed had not recorded yet.
+/// Finds that a viewer was disconnected because her edge stopped running. `sessions`: all of hers of one stream.
 fn restart<'a>(
     index: &Index<'a>,
-    session: &Seen<'a, Session>,
+    outage: &Outage<'_, 'a>,
     sessions: &[&Seen<'a, Session>],
 ) -> Option<Finding> {
-    let (edge, from_ms) = (session.node, session.span.end);
-    let [last, next] = rows(&index.nodes, edge).windows(2).find_map(|it| {
-        let has_stopped = it[0].span.end + SEAM_MS < it[1].span.start;
-        (has_stopped && it[0].span.end.abs_diff(from_ms) <= SEAM_MS).then_some([&it[0], &it[1]])
-    })?;
-    let unrecorded = last.span.end..next.span.start;
-    let mut lost = rows(&index.lost, edge).iter();
-    if lost.any(|it| is_near(&it.span, &unrecorded, 0)) {
-        return None;
-    }
-    let later = sessions.iter().filter(|it| it.span.end > from_ms);
-    let to_ms = later.map(|it| it.span.start).min();
-    let to_ms = to_ms.unwrap_or(unrecorded.end);
+    let (edge, recorded_ms) = (outage.last.node, outage.last.span.end);
+    // A request for a stream that is not there yet is refused.
+    let playing = || sessions.iter().filter(|it| it.end != "unknown_stream");
+    // An edge that is shut down ends its sessions itself.
+    let was_shut_down = outage.time.start <= recorded_ms + 2 * SEAM_MS;
+    let last = playing()
+        .filter(|it| it.node == edge && it.span.end.abs_diff(recorded_ms) <= SEAM_MS)
+        .filter(|it| it.end.is_empty() || was_shut_down)
+        .max_by_key(|it| it.end.is_empty());
+    let first = || {
+        playing()
+            .next()
+            .filter(|it| has_reconnected(index, outage, it))
+    };
+    let session = last.or_else(first)?;
+    let from_ms = match last {
+        Some(last) if !last.end.is_empty() => last.span.end,
+        _ => outage.time.start,
+    };
+    let later = playing().filter(|it| it.span.end > from_ms.max(recorded_ms + SEAM_MS));
+    let published = rows(&index.publishers, &*session.body().stream).last();
+    let to_ms = later.map(|it| it.span.start).min().unwrap_or_else(|| {
+        let ended = published.filter(|it| !it.end.is_empty());
+        (outage.time.end).min(ended.map_or(u64::MAX, |it| it.span.end))
+    });
     (to_ms > from_ms).then(|| Finding {
         cause: Cause::Failover,
         culprit: Some(edge.to_owned()),
@@ -231,11 +280,28 @@ fn restart<'a>(
         stalled: None,
         media: Media::Both,
         phrase: format!(
-            "{edge} was restarted, which disconnected {}",
+            "{}, which disconnected {}",
+            outage.phrase(),
             name(&session.member)
         ),
-        evidence: vec![session.evidence(), last.evidence(), next.evidence()],
+        evidence: (outage.evidence().chain([session.evidence()])).collect(),
     })
+}
+
+/// Whether a viewer's first record follows a session that her edge had not recorded yet: she came right after its restart,
+/// and before its stop it had got the room's media for viewers of whom it has no record.
+fn has_reconnected<'a>(index: &Index<'a>, outage: &Outage, first: &Seen<'a, Session>) -> bool {
+    let unrecorded = outage.last.span.end..outage.time.start;
+    let had_media = rows(&index.traffic, first.node).iter().any(|sent| {
+        sent.bytes > sent.message_bytes
+            && sent.span.end <= outage.time.end
+            && overlap_ms(&sent.span, &unrecorded) > SEAM_MS
+    });
+    let had_viewers = rows(&index.feeds, (first.node, &*first.body().stream))
+        .iter()
+        .any(|feed| feed.frames > 0 && feed.span.end.abs_diff(unrecorded.start) <= SEAM_MS);
+    let soon = outage.time.end..outage.time.end + RECONNECT_MS;
+    first.node == outage.last.node && soon.contains(&first.span.start) && had_media && !had_viewers
 }
 
 /// The reports of freezes. A player that got no response repeats a report's counts in its next one, which replaces it.
@@ -266,7 +332,13 @@ fn freeze<'a>(
         .filter(|it| is_near(&it.span, &before, 1));
     // A short stall without a cause does not explain a long freeze.
     let near = near.filter(|it| it.cause != Cause::Unknown || it.lost_ms * 3 >= lost_ms);
-    let likeliest = near.max_by_key(|it| (it.lost_ms, is_near(&it.span, &player.span, 1)));
+    let likeliest = near.max_by_key(|it| {
+        let is_during = is_near(&it.span, &player.span, 1);
+        // Packet loss shows that her connection failed, but not for how long.
+        let is_own = it.cause == Cause::Viewer && it.lost_ms > 0 && is_during;
+        let is_long = it.lost_ms * 3 >= lost_ms;
+        (is_long, is_own && !is_long, it.lost_ms, is_during)
+    });
     let mut feeds = rows(&index.feeds, (player.node, &*player.body().stream)).iter();
     let feed = feeds.rfind(|it| is_near(&it.span, &player.span, 0) && it.frames > 0);
     let (who, edge) = (name(&player.member), player.node);

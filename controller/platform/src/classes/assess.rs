@@ -101,6 +101,11 @@ impl Classes {
             } else {
                 start_ms + step_ms
             };
+            let start_ms = if part == 0 {
+                first_row_ms(start_ms)
+            } else {
+                start_ms
+            };
             batch = self.read(batch, start_ms..end_ms).await?;
         }
         for subject in batch {
@@ -254,6 +259,24 @@ impl Classes {
     }
 }
 
+/// A node that crashes before its first row of a class that began at this time has written its last one after the result.
+fn first_row_ms(began_ms: u64) -> u64 {
+    began_ms.saturating_sub(INTERVAL.as_millis() as u64 + SEAM_MS)
+}
+
+/// Whether a row tells about a class of this time.
+fn concerns(row: &Row, time: &Range<u64>) -> bool {
+    match &row.body {
+        Some(Body::Node(_)) => row.start_ms() < time.end && first_row_ms(time.start) < row.at_ms,
+        // Only the last row of a closed tab says when it left.
+        Some(Body::Session(session)) if session.silent_ms > 0 => {
+            let heard_ms = row.at_ms.saturating_sub(session.silent_ms.into());
+            row.start_ms().min(heard_ms) < time.end && time.start < row.at_ms
+        }
+        _ => row.start_ms() < time.end && time.start < row.at_ms,
+    }
+}
+
 /// The rows of a class that has ended at this time end before the result.
 fn last_row_ms(ended_ms: u64) -> u64 {
     ended_ms + 2 * INTERVAL.as_millis() as u64
@@ -262,8 +285,8 @@ fn last_row_ms(ended_ms: u64) -> u64 {
 impl Subject {
     /// Takes its own of these rows.
     fn add(&mut self, rows: &[(NodeId, Row)]) {
-        let is_during = |row: &Row| row.start_ms() < self.time.end && self.time.start < row.at_ms;
-        let during = rows.iter().filter(|(_, row)| is_during(row));
+        let time = self.time.clone();
+        let during = rows.iter().filter(|(_, row)| concerns(row, &time));
         let is_own = |row: &Row| *row.room == *self.class.room && *row.tenant == *self.class.tenant;
         let mut own = Vec::from_iter(during.clone().filter(|(_, row)| is_own(row)).cloned());
         for (node, row) in &own {
@@ -281,12 +304,40 @@ impl Subject {
             }
             if row.kind() == Some(Kind::Node)
                 && let Some(before_ms) = self.covered_ms.insert(node.to_string(), row.at_ms)
-                && before_ms + SEAM_MS < row.start_ms()
+                && before_ms.max(time.start) + SEAM_MS < row.start_ms()
             {
                 self.missing.insert(node.to_string(), STOPPED.into());
             }
             own.push((node.clone(), row.clone()));
         }
         self.assessment.add(&own);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use longspan_telemetry::{Node, Session};
+
+    use super::*;
+
+    #[test]
+    fn a_class_also_needs_the_nodes_rows_before_it_and_the_last_rows_of_closed_tabs() {
+        let node = || Body::Node(Node::default());
+        let session = |silent_ms| {
+            Body::Session(Session {
+                silent_ms,
+                ..Session::default()
+            })
+        };
+        for (at_ms, body, expected) in [
+            (20_000, node(), false),
+            (30_000, node(), true),
+            (30_000, session(0), false),
+            (60_400, session(0), false),
+            (60_400, session(9_000), true),
+        ] {
+            let row = Row::new(at_ms, 400, None, body);
+            assert_eq!(concerns(&row, &(35_000..59_900)), expected, "{row:?}");
+        }
     }
 }

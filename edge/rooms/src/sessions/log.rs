@@ -51,6 +51,7 @@ struct State {
     has_audio: bool,
     /// When a viewer's last stall began.
     stalled_since_ms: Option<u64>,
+    silence: Silence,
     rendition: String,
     end: Option<&'static str>,
     /// The number of its [`Open`]s, and when one was last dropped.
@@ -59,6 +60,34 @@ struct State {
     /// The end of its last row.
     recorded_ms: u64,
     has_last_row: bool,
+}
+
+/// Finds when a WebRTC viewer was last heard. All packets to a closed tab count as lost.
+#[derive(Default)]
+struct Silence {
+    /// The start and the end of the last measurement in which any packet arrived. She may have left at any time in it.
+    heard_ms: (u64, u64),
+    is_silent: bool,
+}
+
+impl Silence {
+    fn new(now_ms: u64) -> Silence {
+        Silence {
+            heard_ms: (now_ms, now_ms),
+            is_silent: false,
+        }
+    }
+
+    fn measured(&mut self, now_ms: u64, loss: f32) {
+        self.is_silent = loss >= 1.0;
+        if !self.is_silent {
+            self.heard_ms = (self.heard_ms.1, now_ms);
+        }
+    }
+
+    fn since_ms(&self) -> Option<u64> {
+        self.is_silent.then_some(self.heard_ms.0)
+    }
 }
 
 impl State {
@@ -109,6 +138,7 @@ impl SessionLog {
             behind_ms: AtomicU32::new(0),
             state: Mutex::new(State {
                 recorded_ms: now_ms(),
+                silence: Silence::new(now_ms()),
                 ..State::default()
             }),
         }
@@ -171,7 +201,12 @@ impl SessionLog {
 
     /// Takes a measurement of the user's connection. A row has the worst ones of its span.
     pub fn measured(&self, loss: Option<f32>, rtt: Option<Duration>) {
-        let counts = &mut self.state.lock().counts;
+        let State {
+            counts, silence, ..
+        } = &mut *self.state.lock();
+        if let Some(loss) = loss.filter(|_| !self.subject.is_publisher) {
+            silence.measured(now_ms(), loss);
+        }
         counts.loss = counts.loss.into_iter().chain(loss).reduce(f32::max);
         counts.rtt_ms = counts.rtt_ms.max(rtt.map(|it| it.as_millis() as u32));
     }
@@ -232,6 +267,13 @@ impl SessionLog {
         // With a margin, so that the viewer also takes it for a stall, and ends it.
         if now_ms.saturating_sub(since_ms) > 2 * STALL_MS {
             state.stall(since_ms);
+        }
+        // The room may end before a closed tab's timeout.
+        if let Some(since_ms) = state.silence.since_ms()
+            && has_ended
+            && state.counts.silent_ms == 0
+        {
+            state.counts.silent_ms = until_ms.saturating_sub(since_ms) as u32;
         }
         let (stalls, stalled_ms) = state.stalls.take(now_ms);
         let (first_stall_ms, last_stall_ms) = state.stalls.take_ages(until_ms);
@@ -294,6 +336,22 @@ fn shown(address: IpAddr, is_full: bool) -> String {
 mod tests {
     use super::*;
 
+    fn log(protocol: &'static str, is_publisher: bool) -> SessionLog {
+        let subject = Subject {
+            room: RoomName {
+                tenant: "default".parse().unwrap(),
+                room: "math".parse().unwrap(),
+            },
+            stream: None,
+            member: "lee".into(),
+            role: "teacher",
+            protocol,
+            is_publisher,
+            address: None,
+        };
+        SessionLog::new(1, subject)
+    }
+
     #[test]
     fn only_a_screen_without_audio_may_send_nothing() {
         for (source, first, stalls) in [
@@ -301,23 +359,38 @@ mod tests {
             (VideoSource::Screen, Kind::Audio, 1),
             (VideoSource::Camera, Kind::Video, 1),
         ] {
-            let subject = Subject {
-                room: RoomName {
-                    tenant: "default".parse().unwrap(),
-                    room: "math".parse().unwrap(),
-                },
-                stream: None,
-                member: "lee".into(),
-                role: "teacher",
-                protocol: "whip",
-                is_publisher: true,
-                address: None,
-            };
-            let log = SessionLog::new(1, subject);
+            let log = log("whip", true);
             log.published(first, true, 0, source);
             log.published(Kind::Video, true, 0, source);
             let later_ms = now_ms() + 20_000;
             assert_eq!(log.state.lock().stalls.take(later_ms).0, stalls);
+        }
+    }
+
+    #[test]
+    fn a_silence_begins_with_the_last_measurement_in_which_a_packet_arrived() {
+        let mut silence = Silence::new(0);
+        for (now_ms, loss) in [(1_000, 0.0), (2_000, 0.4), (3_000, 1.0), (4_000, 1.0)] {
+            silence.measured(now_ms, loss);
+        }
+        assert_eq!(silence.since_ms(), Some(1_000));
+    }
+
+    #[test]
+    fn a_viewer_who_is_silent_when_the_room_ends_has_left_before() {
+        for (losses, has_left) in [([0.0, 1.0], true), ([1.0, 0.0], false)] {
+            let log = Arc::new(log("whep", false));
+            let open = Open::new(log.clone());
+            for loss in losses {
+                log.measured(Some(loss), None);
+            }
+            std::thread::sleep(Duration::from_millis(2));
+            log.set_end("room_ended");
+            drop(open);
+            let Some(Body::Session(session)) = log.take(0, None, false).unwrap().body else {
+                panic!("a viewer has a session's row");
+            };
+            assert_eq!(session.silent_ms > 0, has_left);
         }
     }
 
