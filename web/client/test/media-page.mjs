@@ -21,8 +21,8 @@ const html = (urls) => `<!doctype html><div id="view" style="width:640px;height:
   });
 </script>`;
 
-/** Opens it; it ends with the test. */
-export async function openMediaPage(t, urls) {
+/** Opens it; it ends with the test. `browser`: the options of `Page.open`. */
+export async function openMediaPage(t, urls, browser = {}) {
   const server = createServer(async (request, answer) => {
     const isCode = /^\/(dist|test)\/[\w/-]+\.js$/.test(request.url);
     answer.setHeader("content-type", isCode ? "text/javascript" : "text/html");
@@ -30,7 +30,7 @@ export async function openMediaPage(t, urls) {
   });
   await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
   t.after(() => server.close());
-  const page = await Page.open(`http://127.0.0.1:${server.address().port}/`);
+  const page = await Page.open(`http://127.0.0.1:${server.address().port}/`, undefined, undefined, browser);
   t.after(() => page.close());
   await within("the page is loaded", () => page.eval("!!window.watch"));
   return page;
