@@ -83,8 +83,8 @@ async function openSchool(t) {
   const longspan = (...args) => run(BINARY, args, { env: { ...process.env, LONGSPAN_DATA_DIR: backbone.data } });
   // Status 5: the output is there, but some records are missing.
   const json = async (...args) => JSON.parse((await longspan(...args, "-o", "json").catch((error) => error.code === 5 ? error : Promise.reject(error))).stdout);
-  // The browser must not take the CPU from the nodes. As root, Chromium would raise its priority again.
-  const wrapper = [...BROWSER_HOST.wrapper, "setpriv", "--bounding-set", "-sys_nice", "nice", "-n", "5"];
+  // The nodes get the CPU before the browser.
+  const wrapper = ["nice", "-n", "5", ...BROWSER_HOST.wrapper];
   const browser = await openMediaPage(t, [backbone.edge("sg").http], { wrapper });
   return { backbone, clip, longspan, json, browser };
 }
