@@ -267,7 +267,7 @@ pub const KEYS: &[Key] = &[
     key("recording.directory", Kind::Path, EDGE, "Where recordings are stored when no S3 store is configured. Edges on several machines must share it (default: recordings in data.dir)"),
     key("recording.cache_mb", Kind::Number, EDGE, "Memory for segments that were replayed in the last five minutes, in MB").or("256"),
     key("recording.spool_mb", Kind::Number, EDGE, "Most data that waits for upload, in MB, in the folder spool in data.dir. An hour of 2.5 Mbit/s is 1,125 MB").or("10000"),
-    key("transcoding.jobs", Kind::Number, EDGE, "Maximum number of video renditions that this edge transcodes at once, for any edge's streams; about one per core. 0: none").or("0"),
+    key("transcoding.jobs", Kind::Number, EDGE, "Maximum number of video renditions that this edge transcodes at once, for any edge's streams; about one per core. 0: none. Default: one per core, once ffmpeg works in its sandbox"),
     key("transcoding.ffmpeg", Kind::Path, EDGE, "The ffmpeg program, version 5.1 or newer (default: ffmpeg in PATH)"),
     key("transcoding.encoder", Kind::Text, EDGE, "ffmpeg's H.264 encoder: libx264; or, untested, libopenh264, h264_nvenc, h264_qsv or h264_vaapi").or("libx264"),
     key("steering.rules", Kind::Texts, EDGE, "Preferred regions by client network: \"CIDR = REGION REGION\". The longest prefix applies, before steering.mmdb"),

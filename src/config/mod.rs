@@ -430,7 +430,7 @@ pub struct Recording {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Transcoding {
-    pub jobs: f64,
+    pub jobs: Option<f64>,
     pub ffmpeg: Option<PathBuf>,
     pub encoder: Option<String>,
 }

@@ -76,7 +76,8 @@ async fn check_role(document: &Document) -> Outcome<Vec<String>> {
             warnings.extend(edge::lacks_url(&config));
             Auth::new(&edge::auth(&config.auth)?).map_err(Failure::failed)?;
             super::edge_steering::load(&config)?;
-            if edge::transcoding(&config.transcoding)?.jobs > 0 {
+            let transcoding = edge::transcoding(&config.transcoding)?;
+            if transcoding.jobs > 0 && !transcoding.is_optional {
                 warnings.extend(lacks_sandbox());
             }
             PublicTls::open(&config)?;

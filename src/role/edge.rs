@@ -247,17 +247,19 @@ pub fn recording(edge: &config::Edge) -> Outcome<recording::Config> {
 
 /// Whether and how the edge transcodes video.
 pub fn transcoding(config: &config::Transcoding) -> Outcome<transcoding::Config> {
-    super::range::check_range("transcoding.jobs", config.jobs, &(0.0..=1_000.0))?;
-    if config.jobs.fract() != 0.0 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let jobs = config.jobs.unwrap_or(cores.min(1_000) as f64);
+    super::range::check_range("transcoding.jobs", jobs, &(0.0..=1_000.0))?;
+    if jobs.fract() != 0.0 {
         return Err(Failure::usage(format!(
-            "transcoding.jobs is {}; expected a whole number",
-            config.jobs
+            "transcoding.jobs is {jobs}; expected a whole number"
         )));
     }
     let encoder = config.encoder.as_deref().map(str::parse).transpose();
     let encoder = encoder.map_err(|why| Failure::usage(format!("transcoding.encoder: {why}")))?;
     Ok(transcoding::Config {
-        jobs: config.jobs as u32,
+        jobs: jobs as u32,
+        is_optional: config.jobs.is_none(),
         ffmpeg: transcoding::Ffmpeg {
             program: config.ffmpeg.clone(),
             encoder: encoder.unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use std::{env, io, path::PathBuf, process::Stdio, time::Duration};
 
-use longspan_media::{GroupStart, Profile, Sample, VideoCodec, black_frame};
+use longspan_media::{Profile, Sample, VideoCodec, black_frame};
 use longspan_sandbox::Devices;
 use longspan_telemetry::{ChildCpu, ChildWork};
 use longspan_transcode::video::{Encoder, Pipe, Settings};
@@ -12,8 +12,8 @@ use tokio::{
     time::timeout,
 };
 
-/// How long the test may take on a busy machine.
-const TEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a stored frame may take on a busy machine.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a process may take to exit after it has closed its output.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How much of the end of its standard error is kept, in bytes.
@@ -48,6 +48,41 @@ pub struct Process {
 impl Ffmpeg {
     /// Starts a process that transcodes from this key frame on.
     pub fn start(&self, settings: Settings, key_frame: &Sample) -> Result<Process, String> {
+        self.spawn(settings, key_frame, ChildWork::Live)
+    }
+
+    /// Transcodes stored frames, of which the first is a key frame with its decoder config. That is no load of the edge.
+    pub async fn convert(
+        &self,
+        settings: Settings,
+        frames: &[Sample],
+    ) -> Result<Vec<Sample>, String> {
+        let (key_frame, others) = frames.split_first().ok_or("there are no frames")?;
+        let mut process = self.spawn(settings, key_frame, ChildWork::Batch)?;
+        others.iter().for_each(|frame| process.pipe.write(frame));
+        process.close();
+        let mut converted = Vec::with_capacity(frames.len());
+        loop {
+            match timeout(FRAME_TIMEOUT, process.next()).await {
+                Ok(Ok(Some(frame))) => converted.push(frame),
+                Ok(Ok(None)) => break,
+                Ok(Err(why)) => return Err(why),
+                Err(_) => return Err(process.explain("ffmpeg does not respond")),
+            }
+        }
+        let exit = timeout(FRAME_TIMEOUT, process.child.wait()).await;
+        match exit.is_ok_and(|exit| exit.is_ok_and(|status| status.success())) {
+            true if !converted.is_empty() => Ok(converted),
+            _ => Err(process.exit_reason().await),
+        }
+    }
+
+    fn spawn(
+        &self,
+        settings: Settings,
+        key_frame: &Sample,
+        work: ChildWork,
+    ) -> Result<Process, String> {
         let pipe = Pipe::new(settings, key_frame).map_err(|why| why.to_string())?;
         let devices = match self.encoder.is_hardware() {
             true => Devices::Gpus,
@@ -67,7 +102,7 @@ impl Ffmpeg {
             stdin: child.stdin.take(),
             stdout: child.stdout.take().expect("it is piped"),
             stderr: child.stderr.take(),
-            cpu: ChildCpu::new(child.id().unwrap_or_default(), ChildWork::Live),
+            cpu: ChildCpu::new(child.id().unwrap_or_default(), work),
             child,
             is_closing: false,
             buffer: vec![0; 64 << 10],
@@ -84,21 +119,8 @@ impl Ffmpeg {
             codec: VideoCodec::H264,
             from: 0,
         };
-        let mut frame = black_frame(VideoCodec::H264, 0);
-        frame.group_start = Some(GroupStart {
-            group: 0,
-            first_index: 0,
-            timestamp: 0,
-            origin_time: 0,
-        });
-        let mut process = self.start(settings, &frame)?;
-        process.close();
-        match timeout(TEST_TIMEOUT, process.next()).await {
-            Ok(Ok(Some(_))) => Ok(()),
-            Ok(Ok(None)) => Err(process.exit_reason().await),
-            Ok(Err(why)) => Err(why),
-            Err(_) => Err(process.explain("ffmpeg does not respond")),
-        }
+        let frame = black_frame(VideoCodec::H264, 0);
+        self.convert(settings, &[frame]).await.map(drop)
     }
 
     /// The absolute path of the program.

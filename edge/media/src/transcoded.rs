@@ -59,9 +59,7 @@ impl Profile {
             return false;
         };
         if self == Profile::Compatible {
-            let is_usual = source.codec() == VideoCodec::H264
-                && !RARE_PROFILES.iter().any(|it| source.codec.starts_with(it));
-            return is_known || source.b_frames || !is_usual;
+            return is_known || source.b_frames || !source.is_usual();
         }
         let lower = self.describe(source);
         // It has to be a fifth smaller.
@@ -126,11 +124,21 @@ impl Profile {
     }
 }
 
+impl VideoTrack {
+    /// Whether it is H.264 in a profile that phones decode.
+    pub(crate) fn is_usual(&self) -> bool {
+        self.codec() == VideoCodec::H264
+            && !RARE_PROFILES.iter().any(|it| self.codec.starts_with(it))
+    }
+}
+
 /// Which video a viewer can decode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Player {
-    /// Of FLV, MP4, HLS or a recording: all but VP8.
+    /// Of FLV, MP4 or HLS: all but VP8.
     Container,
+    /// A recorder, which stores what is published.
+    Recorder,
     /// Of WebRTC: the negotiated codecs, without B-frames. With neither it gets only audio.
     WebRtc {
         /// It has negotiated H.264.
@@ -145,6 +153,7 @@ impl Player {
     pub fn decodes(self, video: &VideoTrack) -> bool {
         match (self, video.codec()) {
             (Player::Container, codec) => codec != VideoCodec::Vp8,
+            (Player::Recorder, _) => true,
             (Player::WebRtc { h264, .. }, VideoCodec::H264) => h264 && !video.b_frames,
             (Player::WebRtc { vp8, .. }, VideoCodec::Vp8) => vp8,
             (Player::WebRtc { .. }, _) => false,
@@ -163,7 +172,7 @@ impl Catalog {
         let compatible = Profile::Compatible.describe(source);
         let is_listed = self.lists(&compatible.name);
         let needs_compatible = match player {
-            Player::Container => !player.decodes(source),
+            Player::Container | Player::Recorder => !player.decodes(source),
             Player::WebRtc { h264, vp8 } => {
                 if !h264 && !vp8 {
                     catalog.tracks.retain(|track| track.kind() != Kind::Video);
@@ -311,6 +320,7 @@ mod tests {
         assert_eq!(ladder(&vp8, rtc(false, true)), "video video-1");
         assert_eq!(ladder(&vp8, rtc(true, false)), "h264 180p");
         assert_eq!(ladder(&vp8, Player::Container), "h264 180p");
+        assert!(ladder(&vp8, Player::Recorder).starts_with("video "));
         vp8.renditions.retain(|it| !it.transcoded);
         assert_eq!(ladder(&vp8, Player::Container), "h264");
         assert!(!vp8.lists(&Profile::Compatible.track()));

@@ -41,7 +41,9 @@ pub struct Archive {
     pub outline: RwLock<Option<Outline>>,
     /// Where its slides come from.
     pub decks: Option<Arc<Decks>>,
-    cache: Arc<Cache>,
+    /// Every edge reads pages that have only [changes](pages::changes).
+    pub stores_changes: bool,
+    pub cache: Arc<Cache>,
     /// The objects with the recorders' indexes that have been read.
     read: Mutex<BTreeSet<String>>,
     /// How far each recorder's packs have been read.
@@ -61,6 +63,7 @@ impl Archive {
             is_damaged: AtomicBool::new(false),
             outline: RwLock::default(),
             decks: None,
+            stores_changes: false,
             read: Mutex::default(),
             chains: Mutex::default(),
             own: Default::default(),
@@ -387,12 +390,35 @@ impl Archive {
     /// A page of messages.
     pub async fn page(&self, number: u64) -> Result<Bytes, StoreError> {
         if self.recording.finished > 0
-            && let Some(page) = found(self.storage.get(&page_path(number)).await)?
-            && page.ends_with(b"\n")
+            && let Some(page) = self.read_stored_page(number).await?
         {
-            return Ok(page);
+            let Some(before) = pages::needed_before(number, &page) else {
+                return Ok(page);
+            };
+            let before = try_join_all(before.map(|number| self.read_stored_page(number))).await?;
+            if let Some(all) = before
+                .into_iter()
+                .chain([Some(page)])
+                .collect::<Option<Vec<_>>>()
+            {
+                let time = self.page_time(number);
+                let page = tokio::task::spawn_blocking(move || pages::page(&all, &time).into());
+                return (page.await).map_err(|why| StoreError::Failed(why.to_string()));
+            }
         }
         self.merge_page(number).await
+    }
+
+    async fn read_stored_page(&self, number: u64) -> Result<Option<Bytes>, StoreError> {
+        let page = found(self.storage.get(&page_path(number)).await)?;
+        Ok(page.filter(|page| page.ends_with(b"\n")))
+    }
+
+    /// What is stored of a page.
+    pub fn page_to_store(&self, number: u64, page: &Bytes) -> Bytes {
+        let is_large = self.stores_changes && pages::has_large_state(&self.index.read());
+        let changes = is_large.then(|| pages::changes(number, page)).flatten();
+        changes.map_or_else(|| page.clone(), Bytes::from)
     }
 }
 

@@ -9,12 +9,18 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use longspan_clock::unix_ms;
-use longspan_media::recording::{Cutter, Segment};
+use longspan_media::{
+    Catalog, Kind,
+    recording::{Cutter, Segment},
+};
 use longspan_messages::{
     Followed, Follower,
     wire::{Encoding, Event as Message},
 };
-use longspan_proto::ids::{Generation, Stream};
+use longspan_proto::{
+    ids::{Generation, Stream, Track},
+    version::CURRENT,
+};
 use longspan_rooms::{
     Room,
     clock::{Clock, sleep_until_some},
@@ -30,7 +36,7 @@ use tokio::{
 };
 
 use crate::{
-    index::{Entry, Messages, sha256},
+    index::{Entry, Messages, published_as, sha256, track_name},
     manifest::PAGE_MS,
     prelude::Prelude,
     spool::Spool,
@@ -45,8 +51,8 @@ const TICK: Duration = Duration::from_secs(1);
 const MAX_BUFFERED: usize = 1 << 20;
 /// Snapshots are a page apart for each this many of their bytes, up to a number of pages. A full board would otherwise take as
 /// much storage as the video.
-const SNAPSHOT_BYTES: u64 = 512 << 10;
-const SNAPSHOT_PAGES: u64 = 5;
+const SNAPSHOT_BYTES: u64 = 256 << 10;
+const SNAPSHOT_PAGES: u64 = 15;
 
 /// How long frames and messages from before the end are waited for.
 const LINGER: Duration = Duration::from_millis(600);
@@ -81,6 +87,9 @@ pub struct Capture {
     /// Why something was last lost, and when.
     pub loss: Mutex<Option<(Instant, String)>>,
 }
+
+/// The further audio tracks that the catalogs list now, by the names under which they are stored.
+type AudioTracks = watch::Sender<BTreeSet<Stream>>;
 
 /// Messages that are not in the spool yet.
 #[derive(Default)]
@@ -131,19 +140,27 @@ impl Capture {
 
     async fn follow_streams(self: &Arc<Self>) {
         let (mut state, mut tasks) = (self.room.state(), JoinSet::new());
-        let mut names = HashMap::new();
+        let (mut names, tracks) = (HashMap::new(), AudioTracks::default());
+        let mut listed = tracks.subscribe();
         loop {
             let known = state.borrow_and_update().clone();
             let recorded: BTreeSet<Stream> = names.values().cloned().collect();
             for (stream, origin) in known.iter().flat_map(|it| self.room.streams(it)) {
-                if !recorded.contains(&stream) && !self.is_later(&stream, origin.generation) {
-                    let task = tasks.spawn(self.clone().record_stream(stream.clone()));
-                    names.insert(task.id(), stream);
+                let mut wanted = listed.borrow().clone();
+                wanted.retain(|name| published_as(name).0 == stream.as_str());
+                wanted.insert(stream.clone());
+                for name in wanted.difference(&recorded) {
+                    if !self.is_later(&stream, origin.generation) {
+                        let (capture, tracks) = (self.clone(), tracks.clone());
+                        let task = capture.record_stream(stream.clone(), name.clone(), tracks);
+                        names.insert(tasks.spawn(task).id(), name.clone());
+                    }
                 }
             }
             tokio::select! {
                 _ = self.lingered() => break,
                 Ok(()) = state.changed() => {}
+                Ok(()) = listed.changed() => {}
                 Some(done) = tasks.join_next_with_id() => {
                     names.remove(&done.map_or_else(|it| it.id(), |it| it.0));
                 }
@@ -152,9 +169,12 @@ impl Capture {
         while tasks.join_next().await.is_some() {}
     }
 
-    /// Until the recording ends, or nobody has published the stream for a while.
-    async fn record_stream(self: Arc<Self>, stream: Stream) {
-        let mut reader = match self.streams.subscribe_all(self.room.name(), &stream) {
+    /// Until the recording ends, or nobody has published the stream for a while. `name` is that of the stream, or of one of its
+    /// further audio tracks.
+    async fn record_stream(self: Arc<Self>, stream: Stream, name: Stream, tracks: AudioTracks) {
+        let track = published_as(&name).1.and_then(|it| Track::new(it).ok());
+        let reader = (self.streams).subscribe_all(self.room.name(), &stream, track.clone());
+        let mut reader = match reader {
             Ok(reader) => reader,
             Err(why) => {
                 self.lose(why.to_string());
@@ -191,6 +211,13 @@ impl Capture {
                     event => event,
                 },
             };
+            if let Some(Event::Begin { catalog, .. } | Event::Catalog(catalog)) = &event {
+                match &track {
+                    None => self.list_tracks(&stream, catalog, &tracks),
+                    Some(track) if catalog.lists(track) => {}
+                    Some(_) => break,
+                }
+            }
             match (event, &mut current) {
                 (Some(Event::Begin { generation, .. }), _)
                     if self.is_later(&stream, generation) =>
@@ -205,7 +232,7 @@ impl Capture {
                     _,
                 ) => {
                     let before = current.replace((generation, Cutter::new(catalog, origin)));
-                    self.finish(&stream, before, None, |generation, it| {
+                    self.finish(&name, before, None, |generation, it| {
                         is_wanted(&prelude, generation, it)
                     })
                     .await;
@@ -222,17 +249,25 @@ impl Capture {
                 && let Some(segment) = cutter.poll(clock.now())
             {
                 if is_wanted(&prelude, *generation, &segment) {
-                    self.store(&stream, *generation, segment).await;
+                    self.store(&name, *generation, segment).await;
                 }
             }
         }
         self.finish(
-            &stream,
+            &name,
             current.filter(|(generation, _)| !self.is_later(&stream, *generation)),
             end.and_then(|end| end.at_ms),
             |generation, it| is_wanted(&prelude, generation, it),
         )
         .await;
+        if track.is_none() {
+            self.list_tracks(&stream, &Catalog::default(), &tracks);
+        } else if end.is_none() {
+            // The stream's own reader may not know yet that the track has ended.
+            drop(reader);
+            let _ = timeout(TICK, self.ended()).await;
+            return;
+        }
         if let Some(refused) = reader.withheld() {
             let mut state = self.room.state();
             let is_over = state.wait_for(|state| {
@@ -244,6 +279,17 @@ impl Capture {
                 _ = is_over => {}
             }
         }
+    }
+
+    fn list_tracks(&self, stream: &Stream, catalog: &Catalog, tracks: &AudioTracks) {
+        // The previous release would show each as a stream (`release_0_9`).
+        let is_readable = self.streams.node.backbone_version() >= CURRENT;
+        let renditions = catalog.renditions.iter().map(|rendition| &rendition.track);
+        let audio = renditions.filter(|track| is_readable && track.kind() == Kind::Audio);
+        tracks.send_modify(|names| {
+            names.retain(|name| published_as(name).0 != stream.as_str());
+            names.extend(audio.filter_map(|track| track_name(stream, track.name())));
+        });
     }
 
     /// Whether a stream began after the recording's end, as that of the next class does.

@@ -1,15 +1,17 @@
 //! MP4 files of several objects: a stream, whose header is never stored, and a recording's export.
 
-use std::{ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use longspan_media::{Kind, fmp4::Movie};
+use longspan_media::{Kind, fmp4::Movie, recording::Format};
 use longspan_proto::control::StoredExport;
+use tokio::time::Instant;
 
 use crate::{
     archive::Archive,
-    index::{Segment, sha256},
+    compatible::Compatible,
+    index::{Position, Segment, sha256},
     replay_error::ReplayError,
     storage::StoreError,
     timeline::placed,
@@ -17,6 +19,8 @@ use crate::{
 
 /// Concurrent requests for segments' headers, of a few kB each.
 const HEADERS: usize = 64;
+/// Segments that are converted at once for one download.
+const CONVERTED: usize = 4;
 /// Segments that are read ahead of the user.
 const READ_AHEAD: usize = 3;
 
@@ -36,6 +40,8 @@ pub fn export_objects(
 /// A seekable MP4 file.
 pub struct Download {
     archive: Arc<Archive>,
+    /// It has the segments if they are converted.
+    compatible: Option<Arc<Compatible>>,
     header: Bytes,
     /// With their places in the file.
     segments: Vec<(Range<u64>, Piece)>,
@@ -66,6 +72,7 @@ impl Download {
                 })
         });
         Some(Download {
+            compatible: None,
             header: Bytes::new(),
             segments: pieces.collect(),
             etag: format!("\"{}\"", export.number),
@@ -79,36 +86,65 @@ impl Download {
         name: &str,
         time: Range<u64>,
     ) -> Result<Download, ReplayError> {
-        let (positions, main) = {
-            let index = archive.index.read();
-            let mut wanted = placed(&index, name);
-            wanted.retain(|(at, _)| time.contains(&(at / 1_000)));
-            let wanted = || wanted.iter().map(|(_, segment)| segment);
-            // The silence before a publisher's first audio was recorded without knowing its config.
-            let main = wanted()
-                .find(|segment| has_audio(segment))
-                .or(wanted().next());
-            (
-                Vec::from_iter(wanted().map(|segment| segment.position)),
-                main.ok_or(ReplayError::UnknownFile)?.format.clone(),
-            )
-        };
-        let headers = stream::iter(positions).map(|it| archive.header(name, it));
-        let mut headers = headers.buffered(HEADERS);
+        let headers = stream::iter(positions(&archive, name, time))
+            .map(|position| archive.header(name, position))
+            .buffered(HEADERS);
+        let headers: Vec<_> = headers.try_collect().await?;
+        Download::of_headers(archive, None, headers.into_iter().flatten().collect())
+    }
+
+    /// The same in H.264 and AAC. If that takes longer than `patience`, another call continues it.
+    pub(crate) async fn converted(
+        archive: Arc<Archive>,
+        compatible: Arc<Compatible>,
+        (name, time): (&str, Range<u64>),
+        patience: Duration,
+    ) -> Result<Download, ReplayError> {
+        let (positions, began) = (positions(&archive, name, time), Instant::now());
+        let (count, mut headers) = (positions.len(), Vec::new());
+        let mut converted = stream::iter(positions)
+            .map(|position| compatible.header(name, position))
+            .buffered(CONVERTED);
+        while let Some(header) = converted.try_next().await? {
+            headers.push(header);
+            if headers.len() < count && began.elapsed() >= patience {
+                return Err(ReplayError::Converting(headers.len() * 100 / count));
+            }
+        }
+        drop(converted);
+        let headers = headers.into_iter().flatten().collect();
+        Download::of_headers(archive, Some(compatible), headers)
+    }
+
+    fn of_headers(
+        archive: Arc<Archive>,
+        compatible: Option<Arc<Compatible>>,
+        headers: Vec<(Segment, Bytes)>,
+    ) -> Result<Download, ReplayError> {
+        let first = |has: fn(&Segment) -> bool| headers.iter().position(|it| has(&it.0));
+        // Converters scale a whole file to the size of its first frame, so the black before the video is left out. That and the
+        // silence before the audio were also recorded without knowing the publisher's configs.
+        let first_video = first(has_video).unwrap_or(0);
+        let video = &headers.get(first_video).ok_or(ReplayError::UnknownFile)?.0;
+        let audio = &headers[first(has_audio).unwrap_or(0)].0;
+        let main = video.format.with_audio_of(&audio.format);
         let (mut movie, mut segments) = (Movie::default(), Vec::<(Segment, Bytes)>::new());
-        while let Some(found) = headers.try_next().await? {
-            let Some((segment, header)) = found else {
-                continue;
-            };
+        for (number, (segment, header)) in headers.into_iter().enumerate() {
             let before = segments.last();
             let follows = before.is_some_and(|(before, _)| before.is_followed_by(segment.position));
             let size = (segment.bytes, segment.duration);
-            let format = segment.format.with_audio_of(&main);
-            let silence = if main.continues(&segment.format) {
-                let pushed = movie.push(&header, size, &format.catalog(), follows);
+            let own = match number < first_video {
+                true => main.with_audio_of(&segment.format),
+                false => Format::clone(&segment.format),
+            };
+            let format = own.with_audio_of(&main);
+            let mut catalog = format.catalog();
+            (catalog.tracks).retain(|track| number >= first_video || track.kind() == Kind::Audio);
+            let silence = if main.continues(&own) {
+                let pushed = movie.push(&header, size, &catalog, follows);
                 pushed.map(|()| Bytes::new())
             } else if main.continues(&format) && !has_audio(&segment) {
-                movie.push_silent(&header, size, &format.catalog(), follows)
+                movie.push_silent(&header, size, &catalog, follows)
             } else {
                 return Err(ReplayError::SeveralCodecs);
             };
@@ -116,7 +152,6 @@ impl Download {
                 segments.push((segment, silence));
             }
         }
-        drop(headers);
         if segments.is_empty() {
             return Err(ReplayError::UnknownFile);
         }
@@ -132,6 +167,7 @@ impl Download {
             segments: segments.into_iter().flat_map(place).collect(),
             etag: format!("\"{}\"", &sha256(&header)[..32]),
             archive,
+            compatible,
             header,
         })
     }
@@ -172,12 +208,13 @@ impl Download {
                         };
                     }
                 };
+                let (stream, position) = (&wanted.stream, wanted.position);
+                let found = match &download.compatible {
+                    Some(compatible) => compatible.segment(stream, position).await?,
+                    None => download.archive.segment(stream, position).await?,
+                };
                 // The copy may have been pruned in favour of an equal one.
-                match download
-                    .archive
-                    .segment(&wanted.stream, wanted.position)
-                    .await?
-                {
+                match found {
                     Some((copy, bytes)) if copy.sha256 == wanted.sha256 => Ok(within(place, bytes)),
                     _ => Err(StoreError::Missing(wanted.path.clone()).into()),
                 }
@@ -186,6 +223,17 @@ impl Download {
         let segments = stream::iter(first..last).map(segment).buffered(READ_AHEAD);
         stream::iter([Ok(header)]).chain(segments)
     }
+}
+
+fn positions(archive: &Archive, name: &str, time: Range<u64>) -> Vec<Position> {
+    let index = archive.index.read();
+    let mut wanted = placed(&index, name);
+    wanted.retain(|(at, _)| time.contains(&(at / 1_000)));
+    Vec::from_iter(wanted.iter().map(|(_, segment)| segment.position))
+}
+
+fn has_video(segment: &Segment) -> bool {
+    segment.frames[Kind::Video as usize] > 0 && !segment.format.is_black()
 }
 
 fn has_audio(segment: &Segment) -> bool {

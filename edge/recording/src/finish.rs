@@ -64,7 +64,7 @@ pub async fn finish(
         }
         archive
             .storage
-            .put(&page_path(number), page.clone())
+            .put(&page_path(number), archive.page_to_store(number, &page))
             .await?;
         Ok::<_, StoreError>(page)
     };
@@ -72,7 +72,9 @@ pub async fn finish(
     let pages = stream::iter(0..archive.manifest().messages.pages)
         .map(page)
         .buffered(PAGES);
-    let pages = pages.inspect_ok(|page| bytes += page.len() as u64);
+    let pages = pages.zip(stream::iter(0..)).map(|(page, number)| {
+        page.inspect(|page| bytes += archive.page_to_store(number, page).len() as u64)
+    });
     let lesson = pages.try_fold(Lesson::default(), read_page).await?;
     bytes += write_lesson(archive, &lesson).await?;
     let is_needed = |object: &str| archive.is_in_open_chain(object);

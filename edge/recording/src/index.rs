@@ -12,7 +12,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use longspan_media::recording::{self as media, Format};
 use longspan_proto::{
     control::Publication,
-    ids::{Generation, Stream},
+    ids::{Generation, Stream, Track},
     text::hex,
 };
 use serde::{Deserialize, Serialize};
@@ -154,6 +154,20 @@ pub fn folder(name: &str) -> String {
     match name {
         "." | ".." => format!("={name}"),
         name => name.to_owned(),
+    }
+}
+
+/// The name under which a further audio track of a stream is stored: `@TRACK@STREAM`, which no user can publish. None if that
+/// is too long.
+pub fn track_name(stream: &Stream, track: &Track) -> Option<Stream> {
+    format!("@{track}@{stream}").parse().ok()
+}
+
+/// The reverse of [`track_name`]: the stream that was published, and the track unless it is the first.
+pub fn published_as(stored: &str) -> (&str, Option<&str>) {
+    match stored.strip_prefix('@').and_then(|it| it.split_once('@')) {
+        Some((track, stream)) => (stream, Some(track)),
+        None => (stored, None),
     }
 }
 
@@ -345,6 +359,11 @@ impl Index {
             }
         }
         whole_lines(file).is_some()
+    }
+
+    /// The decoder configs of its segments.
+    pub fn formats(&self) -> impl Iterator<Item = &Format> {
+        self.formats.iter().map(|format| &**format)
     }
 
     /// Whether it has no entry.

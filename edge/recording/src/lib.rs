@@ -17,6 +17,7 @@ mod archive;
 mod cache;
 mod capture;
 mod chain;
+mod compatible;
 pub mod compose;
 pub mod decks;
 mod directory;

@@ -1,12 +1,16 @@
 //! `manifest.json`: what a recording has, and where it is on the timeline. Times are Unix ms.
 
+use std::collections::BTreeMap;
+
+use longspan_media::VideoCodec;
 use longspan_proto::{control::StoredRecording, ids::Stream};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     gaps::{Gap, LOST, gaps},
-    index::{Index, Segment, folder},
+    index::{Index, Segment, folder, published_as},
     lesson::Outline,
+    pages::has_large_state,
     timeline::{parts, placed},
 };
 
@@ -26,7 +30,7 @@ const MAX_DRIFT: u64 = 50_000;
 pub struct Manifest {
     /// [`VERSION`].
     pub version: u32,
-    /// How its objects are laid out in the store: 1 or 2.
+    /// How its objects are laid out in the store: 1, 2 or 3.
     #[serde(default = "first_format")]
     pub format: u32,
     /// The recording.
@@ -80,6 +84,21 @@ pub struct RecordedStream {
     pub spans: Vec<Span>,
     /// A new part begins where a codec changes.
     pub parts: Vec<Part>,
+    /// Its further audio tracks, by name. Each is stored like a stream with black video.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub audio_tracks: BTreeMap<String, RecordedStream>,
+    /// At an edge, unless all of it is H.264 and AAC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compatible: Option<Conversion>,
+}
+
+/// A stream in H.264 and AAC, at the same positions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Conversion {
+    /// Its HLS playlist.
+    pub playlist: String,
+    /// Why this edge cannot convert its video, which is black then.
+    pub problem: Option<String>,
 }
 
 /// A stretch of a playlist without a break.
@@ -112,10 +131,21 @@ fn first_format() -> u32 {
     1
 }
 
+/// The lowest format that has all of it.
+fn format(recording: &StoredRecording, index: &Index) -> u32 {
+    let has_vp8 = index.formats().any(|it| it.codec() == VideoCodec::Vp8);
+    let has_tracks = index.streams.keys().any(Stream::is_reserved);
+    match recording.is_packed {
+        false => first_format(),
+        true if has_vp8 || has_tracks || has_large_state(index) => 3,
+        true => 2,
+    }
+}
+
 impl Manifest {
     /// Describes what the index has.
     pub fn new(recording: &StoredRecording, index: &Index) -> Manifest {
-        let names = index.streams.keys();
+        let names = index.streams.keys().filter(|name| !name.is_reserved());
         let streams: Vec<_> = names.filter_map(|it| describe(index, it)).collect();
         let started_ms = recording.started_ms;
         let media = streams
@@ -134,7 +164,7 @@ impl Manifest {
         );
         Manifest {
             version: VERSION,
-            format: first_format() + u32::from(recording.is_packed),
+            format: format(recording, index),
             id: recording.id.clone(),
             tenant: recording.tenant.clone(),
             room: recording.room.clone(),
@@ -234,6 +264,12 @@ fn describe(index: &Index, stream: &Stream) -> Option<RecordedStream> {
         }
     };
     let has = |kind: usize| index.playable(stream).any(|it| it.frames[kind] > 0);
+    let track = |stored: &Stream| match published_as(stored) {
+        (of, Some(track)) if of == stream.as_str() => {
+            Some((track.to_owned(), describe(index, stored)?))
+        }
+        _ => None,
+    };
     Some(RecordedStream {
         stream: stream.clone(),
         playlist: format!("{base}/index.m3u8"),
@@ -243,5 +279,7 @@ fn describe(index: &Index, stream: &Stream) -> Option<RecordedStream> {
         has_audio: has(1),
         spans,
         parts: parts.iter().enumerate().map(part).collect(),
+        audio_tracks: index.streams.keys().filter_map(track).collect(),
+        compatible: None,
     })
 }

@@ -1,23 +1,27 @@
 //! The files of one recording that is being read. They are made from its index, so they exist while it is in progress.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream, stream::BoxStream};
 use longspan_media::{
+    VideoCodec,
     captions::{is_language, spoken_cues, webvtt},
     fmp4,
+    recording::Format,
 };
+use longspan_streams::transcoding::Converter;
 use parking_lot::Mutex;
 use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 
 use crate::{
     archive::Archive,
+    compatible::{BLACK_PREFIX, Compatible, PREFIX},
     decks::{DeckError, parse_slide},
     download::Download,
-    index::{Position, Segment},
+    index::Position,
     lesson::{Lesson, OUTLINE},
-    manifest::MANIFEST,
+    manifest::{Conversion, MANIFEST, RecordedStream},
     pages, playlist, public,
     replay_error::ReplayError,
     spool::Spool,
@@ -39,6 +43,11 @@ const PUBLIC_MANIFEST: &str = "/";
 /// one that needs them only to fill holes.
 const POLL_BUCKET: Duration = Duration::from_secs(5);
 const POLL_BUCKET_BESIDE_SPOOL: Duration = Duration::from_secs(20);
+/// How long one request for a download converts. Proxies wait 30 s or more for a response.
+const CONVERTING: Duration = Duration::from_secs(15);
+
+/// The stream, the time, and the number of the stream's segments.
+type DownloadKey = (String, Range<u64>, usize);
 
 /// The content of a file.
 pub enum Content {
@@ -58,12 +67,25 @@ pub struct Open {
     pub rendered: Mutex<HashMap<String, Bytes>>,
     /// What its messages say, and when they were read.
     lesson: AsyncMutex<Option<(Instant, Arc<Lesson>)>>,
+    compatible: Arc<Compatible>,
+    black: Arc<Compatible>,
+    /// The last converted download, whose ranges a player requests one after another.
+    converted: Mutex<Option<(DownloadKey, Arc<Download>)>>,
 }
 
 impl Open {
+    /// It converts no video.
     pub fn new(archive: Archive) -> Arc<Open> {
+        Open::with_converter(archive, Arc::default())
+    }
+
+    pub fn with_converter(archive: Archive, converter: Arc<Converter>) -> Arc<Open> {
+        let archive = Arc::new(archive);
         Arc::new(Open {
-            archive: Arc::new(archive),
+            compatible: Compatible::new(archive.clone(), converter.clone(), false),
+            black: Compatible::new(archive.clone(), converter, true),
+            converted: Mutex::default(),
+            archive,
             loaded: AsyncMutex::default(),
             rendered: Mutex::default(),
             lesson: AsyncMutex::default(),
@@ -105,12 +127,49 @@ impl Open {
     /// The manifest for those who have a link.
     pub fn public_manifest(&self) -> Bytes {
         let render = || {
-            let manifest = public::manifest(self.archive.manifest());
+            let mut manifest = public::manifest(self.archive.manifest());
+            (manifest.streams.iter_mut()).for_each(|stream| self.offer_conversion(stream));
             Bytes::from(serde_json::to_vec(&manifest).expect("all keys are text"))
         };
         let mut rendered = self.rendered.lock();
         let known = rendered.entry(PUBLIC_MANIFEST.into());
         known.or_insert_with(render).clone()
+    }
+
+    fn offer_conversion(&self, stream: &mut RecordedStream) {
+        let ability = (self.compatible).ability(&self.archive.index.read(), &stream.stream);
+        stream.compatible = ability.map(|ability| Conversion {
+            playlist: stream.playlist.replace("/index.m3u8", "/compatible.m3u8"),
+            problem: ability.err(),
+        });
+    }
+
+    /// What makes a converted file, and the name of its source.
+    fn conversion<'a>(&self, name: &'a str) -> Option<(&Compatible, &'a str)> {
+        match name.strip_prefix(BLACK_PREFIX) {
+            Some(source) => Some((&self.black, source)),
+            None => Some((&self.compatible, name.strip_prefix(PREFIX)?)),
+        }
+    }
+
+    /// `compatible.mp4` of a stream. `time` selects its segments, in Unix ms.
+    pub async fn converted_download(
+        &self,
+        folder: &str,
+        time: Range<u64>,
+    ) -> Result<Content, ReplayError> {
+        let name = folder.trim_start_matches('=');
+        let segments = self.archive.index.read().playable(name).count();
+        let key = (name.to_owned(), time.clone(), segments);
+        let known = self.converted.lock().clone();
+        if let Some((_, download)) = known.filter(|(known, _)| *known == key) {
+            return Ok(Content::Download(download));
+        }
+        let (archive, compatible) = (self.archive.clone(), self.compatible.clone());
+        let download = Download::converted(archive, compatible, (name, time), CONVERTING).await?;
+        let download = Arc::new(download);
+        *self.converted.lock() = Some((key, download.clone()));
+        Ok(Content::Download(download))
     }
 
     /// Whether a link may lead to a slide. A finished recording has only those that were shown, but one in progress reads
@@ -200,21 +259,31 @@ impl Open {
             }
             ["streams", stream, name] if name.ends_with(".m4s") => {
                 let stream = stream.trim_start_matches('=');
-                let position = Position::parse(name.trim_end_matches(".m4s"));
+                let (compatible, source) = self.conversion(name).unzip();
+                let position = Position::parse(source.unwrap_or(name).trim_end_matches(".m4s"));
                 let position =
                     position.filter(|it| archive.index.read().copies(stream, *it).is_some());
-                let found = archive.segment(stream, position.ok_or(unknown)?).await?;
+                let position = position.ok_or(unknown)?;
+                let found = match compatible {
+                    Some(compatible) => compatible.segment(stream, position).await?,
+                    None => archive.segment(stream, position).await?,
+                };
                 if found.is_none() {
                     self.rendered.lock().clear();
                 }
                 found.ok_or(ReplayError::Damaged)?.1
+            }
+            ["streams", stream, name] if let Some((compatible, source)) = self.conversion(name) => {
+                compatible
+                    .init(stream.trim_start_matches('='), source)
+                    .await?
             }
             _ => {
                 let mut rendered = self.rendered.lock();
                 match rendered.get(path) {
                     Some(bytes) => bytes.clone(),
                     None => {
-                        let bytes = render(&archive, path).ok_or(unknown)?;
+                        let bytes = render(&archive, &self.compatible, path).ok_or(unknown)?;
                         rendered.entry(path.into()).or_insert(bytes).clone()
                     }
                 }
@@ -225,7 +294,7 @@ impl Open {
 }
 
 /// The manifest, a playlist or an init segment.
-fn render(archive: &Archive, path: &str) -> Option<Bytes> {
+fn render(archive: &Archive, compatible: &Compatible, path: &str) -> Option<Bytes> {
     if path == MANIFEST {
         return serde_json::to_vec(&archive.manifest())
             .ok()
@@ -248,7 +317,21 @@ fn render(archive: &Archive, path: &str) -> Option<Bytes> {
     let all = placed(&index, stream);
     let mut parts = parts(&all).into_iter().enumerate();
     let part = parts.find(|(number, _)| name == format!("part-{number}"));
-    let segments = part.map(|it| it.1).or((name == "index").then_some(&all))?;
-    let uri = |segment: &Segment| format!("{}.m4s", segment.position);
-    Some(playlist::write(segments, archive.recording.finished > 0, uri).into())
+    let is_whole = ["index", "compatible", "published"].contains(&name);
+    let segments = part.map(|it| it.1).or(is_whole.then_some(&all))?;
+    // No browser plays VP8 in MP4.
+    let has_vp8 = (segments.iter()).any(|(_, it)| it.format.codec() == VideoCodec::Vp8);
+    let is_converted = name == "compatible" || (has_vp8 && name != "published");
+    let prefix = |format: &Format| match is_converted.then(|| compatible.check(format)) {
+        None => "",
+        Some(Ok(())) => PREFIX,
+        Some(Err(_)) => BLACK_PREFIX,
+    };
+    let text = playlist::write_with(
+        segments,
+        archive.recording.finished > 0,
+        |format| prefix(format).to_owned() + &playlist::init_name(format),
+        |segment| format!("{}{}.m4s", prefix(&segment.format), segment.position),
+    );
+    Some(text.into())
 }

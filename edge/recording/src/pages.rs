@@ -17,6 +17,11 @@ use crate::index::{Index, Messages};
 const HISTORY: usize = 100;
 /// The snapshots that are read for a page, in case one is damaged.
 const SNAPSHOTS: usize = 2;
+/// A recording with a snapshot of this many bytes stores the state only in each so many pages.
+const LARGE_STATE: u64 = 64 << 10;
+const STATE_PAGES: u64 = 10;
+/// It replaces the first line of the other pages.
+const CHANGES: &[u8] = b"{\"t\":\"changes\"}\n";
 
 /// A message, or a snapshot.
 #[derive(Debug, Default, Deserialize)]
@@ -73,6 +78,22 @@ pub fn sources(index: &Index, time: &Range<u64>) -> Vec<Messages> {
     let since = first.map_or(0, |first| before[first].from_ms);
     let needed = earlier().filter(|it| it.to_ms >= since && !it.is_mark());
     needed.cloned().collect()
+}
+
+/// Whether a recording's pages may be stored as [`changes`].
+pub fn has_large_state(index: &Index) -> bool {
+    (index.messages.values()).any(|it| it.is_state && it.bytes >= LARGE_STATE)
+}
+
+/// A page without the state that it begins with; none if this page keeps that.
+pub fn changes(number: u64, page: &[u8]) -> Option<Vec<u8>> {
+    let state = page.iter().position(|byte| *byte == b'\n')?;
+    (!number.is_multiple_of(STATE_PAGES)).then(|| [CHANGES, &page[state + 1..]].concat())
+}
+
+/// The stored pages that lead to the state of a stored page; none if it has its state.
+pub fn needed_before(number: u64, stored: &[u8]) -> Option<Range<u64>> {
+    (stored.starts_with(CHANGES)).then_some(number - number % STATE_PAGES..number)
 }
 
 /// The page of this time, in Unix ms. Lines that are invalid are left out, and those in several objects appear once.

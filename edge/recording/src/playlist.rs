@@ -18,6 +18,16 @@ pub fn write(
     has_ended: bool,
     uri: impl Fn(&Segment) -> String,
 ) -> String {
+    write_with(segments, has_ended, init_name, uri)
+}
+
+/// The same with other URIs for the init segments.
+pub fn write_with(
+    segments: &[(u64, &Segment)],
+    has_ended: bool,
+    init_name: impl Fn(&Format) -> String,
+    uri: impl Fn(&Segment) -> String,
+) -> String {
     let longest = segments.iter().map(|it| it.1.duration).max().unwrap_or(0);
     let target = ((longest + 500_000) / 1_000_000).max(1);
     let kind = if has_ended { "VOD" } else { "EVENT" };

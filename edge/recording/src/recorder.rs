@@ -263,6 +263,8 @@ impl Recorder {
         let storage = self.stores.open(&recording)?;
         let mut archive = Archive::new(recording, storage, cache);
         archive.decks = Some(self.decks());
+        archive.stores_changes =
+            self.streams.node.backbone_version() >= longspan_proto::version::CURRENT;
         Ok(archive)
     }
 

@@ -158,6 +158,9 @@ impl Replays {
                         self.download(&open, name.trim_start_matches('='), time)
                             .await?,
                     ),
+                    ["streams", name, "compatible.mp4"] => {
+                        open.converted_download(name, time).await?
+                    }
                     ["messages", name] => Content::Whole(self.page(&open.archive, name).await?),
                     _ => open.get(path).await?,
                 })
@@ -251,7 +254,8 @@ impl Replays {
         let archive = self.recorder.archive(recording)?;
         let open = self.open.update(archive.recording.id.clone(), |known| {
             let known = known.filter(|it| it.archive.recording == archive.recording);
-            known.or_else(|| Some(Open::new(archive)))
+            let converter = self.recorder.streams.converter.clone();
+            known.or_else(|| Some(Open::with_converter(archive, converter)))
         });
         open.ok_or(ReplayError::UnknownFile)
     }

@@ -28,6 +28,12 @@ pub enum ReplayError {
     /// Its export is not ready.
     #[error("the recording has not been exported; request that, and wait until it is ready")]
     NotExported,
+    /// A download is not ready. Each request converts more of it.
+    #[error("the stream is being converted to H.264 and AAC ({0} %); repeat the request")]
+    Converting(usize),
+    /// There is no H.264 or AAC of it.
+    #[error("cannot convert the stream to H.264 and AAC: {0}")]
+    NotConvertible(String),
     /// A download would span parts.
     #[error("the stream's codec changes in this time; download the parts that manifest.json lists")]
     SeveralCodecs,

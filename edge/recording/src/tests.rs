@@ -33,6 +33,9 @@ use crate::{
     upload::Uploader,
 };
 
+mod board;
+mod codecs;
+
 pub const STARTED_MS: u64 = 1_800_000_000_000;
 
 pub fn archive(directory: &Path, recording: StoredRecording) -> Archive {
@@ -646,11 +649,13 @@ fn a_page_begins_with_the_state_and_has_each_message_once() {
     );
 }
 
-/// The fixtures were recorded by two edges: a teacher who reconnects, and messages.
+/// Each fixture has messages. Those of formats 1 and 2 were recorded by two edges, with a teacher who reconnects. That of
+/// format 3 has VP8, Opus and a further audio track.
 #[tokio::test]
 async fn each_format_is_read() {
     read_fixture(1).await;
     read_fixture(2).await;
+    read_fixture(3).await;
 }
 
 async fn read_fixture(format: u32) {
@@ -673,7 +678,7 @@ async fn read_fixture(format: u32) {
             .map(|it| it.unwrap().file_name().into_string().unwrap())
             .collect(),
         finished: 1,
-        is_packed: format == 2,
+        is_packed: format > 1,
         ..StoredRecording::default()
     };
     let archive = Arc::new(archive(directory.path(), recording));

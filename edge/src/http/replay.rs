@@ -275,6 +275,8 @@ impl From<ReplayError> for ApiError {
             ReplayError::Damaged => (StatusCode::NOT_FOUND, "segment_damaged"),
             ReplayError::Missing => (StatusCode::NOT_FOUND, "recording_missing"),
             ReplayError::NotExported => (StatusCode::NOT_FOUND, "not_exported"),
+            ReplayError::Converting(_) => (StatusCode::SERVICE_UNAVAILABLE, "converting"),
+            ReplayError::NotConvertible(_) => (StatusCode::NOT_FOUND, "not_convertible"),
             ReplayError::SeveralCodecs => (StatusCode::CONFLICT, "several_codecs"),
         };
         ApiError::new(status, slug, error.to_string())

@@ -25,6 +25,7 @@ use crate::{
     quality::Quality,
     registry::Registry,
     subscribe::CatalogCache,
+    transcoding::Converter,
 };
 
 /// How long another edge may take to send a key frame request.
@@ -52,6 +53,8 @@ pub struct Streams {
     pub stop: CancellationToken,
     /// The telemetry of arriving streams.
     pub quality: Quality,
+    /// Converts recorded media.
+    pub converter: Arc<Converter>,
     pub(crate) clock: Clock,
     pub(crate) publications: Arc<Publications>,
     pub(crate) rivals: Arc<Rivals>,
@@ -71,6 +74,7 @@ impl Streams {
             limits,
             quality: Quality::default(),
             jobs: Jobs::default(),
+            converter: Arc::default(),
             tasks: rooms.tasks.clone(),
             stop: rooms.stop.clone(),
             rooms,

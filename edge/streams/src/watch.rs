@@ -5,10 +5,11 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use longspan_access::auth::Verb;
 use longspan_clock::unix_ms;
-use longspan_media::{Catalog, Profile};
+use longspan_media::{Catalog, Player, Profile};
 use longspan_proto::{
     ids::{RoomName, Stream, Track},
     time::Time,
+    version::CURRENT,
 };
 use longspan_relay::pools::{Slot, User};
 use longspan_rooms::{CountGuard, Permit, Room, metrics::Session};
@@ -70,9 +71,22 @@ impl Streams {
     }
 
     /// Receives a stream as it is published: from the oldest cached group on, however late, and without transcoding.
-    pub fn subscribe_all(&self, room: &RoomName, stream: &Stream) -> Result<Reader, WatchError> {
+    /// With `audio_track` it receives only that rendition.
+    pub fn subscribe_all(
+        &self,
+        room: &RoomName,
+        stream: &Stream,
+        audio_track: Option<Track>,
+    ) -> Result<Reader, WatchError> {
         let selection = Selection {
             audio: None,
+            audio_alone: audio_track.is_some(),
+            rendition: audio_track,
+            // The previous release reads no VP8 in a recording (`release_0_9`).
+            player: match self.node.backbone_version() >= CURRENT {
+                true => Player::Recorder,
+                false => Player::Container,
+            },
             ..Selection::new(room.clone(), stream.clone())
         };
         self.reader(selection, StartAt::Oldest, Duration::ZERO)

@@ -1,17 +1,19 @@
 //! Converts audio between AAC, which encoders send, and Opus, which browsers send; and video to its renditions.
 //!
 //! [`Converter`] does it for one track: decoder, resampler, encoder. [`Groups`] gives the result the groups of the
-//! source. [`video`] has the input and output of ffmpeg. Pure: `longspan-streams` feeds them.
+//! source. [`aac_of_opus`] converts a stored segment. [`video`] has the input and output of ffmpeg. Pure: `longspan-streams` feeds them.
 
 mod converter;
 mod decoder;
 mod encoder;
 mod groups;
 mod resampler;
+mod stored;
 pub mod video;
 
 pub use converter::Converter;
 pub use groups::Groups;
+pub use stored::aac_of_opus;
 
 use bytes::Bytes;
 use longspan_media::{

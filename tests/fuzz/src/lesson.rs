@@ -54,6 +54,8 @@ pub fn run(data: &[u8]) {
         has_audio: true,
         spans: vec![span(10_000, 0), span(11_000, 2_000), span(90_000, 4_000)],
         parts: Vec::new(),
+        audio_tracks: Default::default(),
+        compatible: None,
     };
     let clips = clips(0, &stream, &text);
     assert!(

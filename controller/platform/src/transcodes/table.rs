@@ -12,6 +12,9 @@ use longspan_proto::{
 
 use crate::jobs::placement::{Edge, Edges};
 
+const NO_TRANSCODER: &str =
+    "no edge transcodes; that needs ffmpeg, Landlock, and transcoding.jobs other than 0";
+
 /// An entry whose publisher's edge has not asked for this long is forgotten, once its job has ended.
 const FORGOTTEN: Duration = Duration::from_secs(15);
 /// A job has failed if no frame has arrived for this long. While its edge is not connected, the shorter time applies.
@@ -293,8 +296,7 @@ impl Table {
                 .min_by_key(|edge| origin.map(|it| it.region != edge.info.region));
             let why = first
                 .and_then(|edge| Some(format!("{}: {}", edge.info.id, self.obstacle(edge, room)?)));
-            let why = why
-                .unwrap_or_else(|| "no edge is configured to transcode (transcoding.jobs)".into());
+            let why = why.unwrap_or_else(|| NO_TRANSCODER.into());
             let have_reported =
                 !facts.edges.is_empty() && facts.edges.values().all(|edge| edge.report.is_some());
             (have_reported || !facts.is_new_leader).then_some(why)

@@ -7,11 +7,11 @@ use super::{
     track_format::timescale,
     track_id,
 };
-use crate::{AudioTrack, Catalog, TrackInfo, VideoTrack, opus};
+use crate::{AudioTrack, Catalog, TrackInfo, VideoCodec, VideoTrack, opus, vp8};
 
 /// What a `trak` says of a track, apart from its sample tables.
 pub(super) struct TrackBox<'a> {
-    /// At least one.
+    /// At least one. The last one gives the track its size.
     pub descriptions: &'a [TrackInfo],
     pub timescale: u32,
     /// In its timescale; 0: the samples are in fragments.
@@ -81,7 +81,7 @@ pub(super) fn put_movie_header(out: &mut BytesMut, duration_ms: u32) {
 
 /// `tables` appends the sample tables.
 pub(super) fn put_track(out: &mut BytesMut, header: &TrackBox, tables: impl FnOnce(&mut BytesMut)) {
-    let track = &header.descriptions[0];
+    let track = &header.descriptions[header.descriptions.len() - 1];
     let duration_ms = (u128::from(header.duration) * 1_000 / u128::from(header.timescale)) as u32;
     let id = track_id(track.kind());
     let (volume, width, height) = match track {
@@ -170,7 +170,7 @@ fn put_media(out: &mut BytesMut, header: &TrackBox, tables: impl FnOnce(&mut Byt
     });
 }
 
-/// `avc1`, `hvc1` or `av01` (§12.1.3), with the decoder config. Players of Apple take HEVC only as `hvc1`.
+/// `avc1`, `hvc1`, `av01` or `vp08` (§12.1.3), with the decoder config. Players of Apple take HEVC only as `hvc1`.
 fn put_visual_sample_entry(out: &mut BytesMut, video: &VideoTrack) {
     let codec = video.codec();
     put_box(out, &codec.fourcc(), |out| {
@@ -186,7 +186,10 @@ fn put_visual_sample_entry(out: &mut BytesMut, video: &VideoTrack) {
         out.put_bytes(0, 32); // compressor name
         out.put_u16(24); // depth
         out.put_i16(-1);
-        put_box(out, &codec.config_box(), |out| out.put_slice(&video.config));
+        put_box(out, &codec.config_box(), |out| match codec {
+            VideoCodec::Vp8 => out.put_slice(&vp8::VPCC),
+            _ => out.put_slice(&video.config),
+        });
     });
 }
 

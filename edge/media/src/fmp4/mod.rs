@@ -21,7 +21,7 @@ pub use fragment::{TrackRun, fragment, segment};
 pub use init::init;
 pub use live_muxer::LiveMuxer;
 pub use movie::Movie;
-pub use read::{InvalidSegment, StoredRun, StoredSample, header_len, runs, start_time};
+pub use read::{InvalidSegment, StoredRun, StoredSample, header_len, runs, samples, start_time};
 pub use track_format::TrackFormat;
 
 use crate::Kind;

@@ -28,6 +28,8 @@ pub struct Movie {
 #[derive(Debug, Default)]
 struct Tables {
     descriptions: Vec<TrackInfo>,
+    /// The size of each description's samples.
+    bytes: Vec<u64>,
     timescale: u32,
     /// The times of the first and the last sample.
     first: i128,
@@ -45,6 +47,7 @@ struct Tables {
 impl Movie {
     /// Appends a segment of `len` bytes and `duration` µs, given its header. Unless it `follows` the one before on
     /// the same timeline, it is placed at that one's end. All segments must have the same codecs and audio config.
+    /// A track that the catalog lacks is left out.
     pub fn push(
         &mut self,
         header: &[u8],
@@ -151,6 +154,7 @@ impl Tables {
         };
         let description = known.unwrap_or_else(|| {
             self.descriptions.push(track.clone());
+            self.bytes.push(0);
             self.timescale = own_scale.max(1);
             self.descriptions.len() - 1
         });
@@ -169,6 +173,7 @@ impl Tables {
             time += i128::from(sample.duration);
             self.last_duration = convert(sample.duration.into()) as u32;
             self.sizes.push(sample.size);
+            self.bytes[description] += u64::from(sample.size);
             extend(&mut self.compositions, sample.composition as u32);
             if sample.key && run.kind == Kind::Video {
                 self.keys.push(self.sizes.len() as u32);
@@ -183,6 +188,11 @@ impl Tables {
 
     fn close(&mut self) {
         self.advance(self.last_duration);
+        // Players scale the last description to the track's size, so both must be those of most of the video.
+        let main = (0..self.bytes.len()).max_by_key(|at| self.bytes[*at]);
+        if let Some(main) = main.filter(|main| main + 1 < self.descriptions.len()) {
+            self.descriptions.push(self.descriptions[main].clone());
+        }
     }
 
     fn ms(&self, time: i128) -> i128 {

@@ -1,9 +1,9 @@
 //! Reads the sample tables of a [`segment`](super::segment) back.
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 
 use super::{fragment::trun, track_format::timescale, track_id};
-use crate::Kind;
+use crate::{Kind, Sample};
 
 /// A segment is not one that [`segment`](super::segment) has written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -68,6 +68,28 @@ pub fn runs(segment: &[u8]) -> Result<Vec<StoredRun>, InvalidSegment> {
 pub fn start_time(segment: &[u8]) -> Option<u64> {
     let first = runs(segment).ok()?.into_iter().next()?;
     u64::try_from(u128::from(first.time) * 1_000_000 / u128::from(timescale(first.kind))).ok()
+}
+
+/// The samples of one track of a whole segment, and where the last one ends, in µs. None if it lacks the track.
+pub fn samples(segment: &Bytes, kind: Kind) -> Result<Option<(Vec<Sample>, u64)>, InvalidSegment> {
+    let Some(run) = runs(segment)?.into_iter().find(|run| run.kind == kind) else {
+        return Ok(None);
+    };
+    let scale = u128::from(timescale(kind));
+    let micros = |time: u64| ((u128::from(time) * 1_000_000 + scale / 2) / scale) as u64;
+    let (mut time, mut samples) = (run.time, Vec::with_capacity(run.samples.len()));
+    let mut rest = segment.get(run.offset as usize..).ok_or(InvalidSegment)?;
+    for stored in run.samples {
+        let data = (rest.split_off(..stored.size as usize)).ok_or(InvalidSegment)?;
+        samples.push(Sample {
+            kind,
+            composition: stored.composition.into(),
+            key: stored.key,
+            ..Sample::audio(micros(time), segment.slice_ref(data))
+        });
+        time = time.saturating_add(stored.duration.into());
+    }
+    Ok(Some((samples, micros(time))))
 }
 
 fn run(traf: &[u8], moof_at: u64) -> Option<StoredRun> {

@@ -4,14 +4,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Catalog, Kind, OpusTrack, TrackInfo, VideoCodec, catalog::base64_bytes, is_same_audio_config,
-    opus, video::black_track, with_both_tracks,
+    Catalog, Kind, OpusTrack, TrackInfo, VideoCodec, VideoTrack, catalog::base64_bytes, converted,
+    is_same_audio_config, opus, video::black_track, with_both_tracks,
 };
 
 /// The decoder configs of a segment's tracks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Format {
-    /// `avc1`, `hvc1` or `av01`.
+    /// `avc1`, `hvc1`, `av01` or `vp08`.
     codec: String,
     #[serde(with = "base64_bytes")]
     video: Bytes,
@@ -26,7 +26,7 @@ impl Format {
         // The catalog comes on another track, and may be ahead of a change of codec.
         let announced = catalog.video_codec();
         let parses = |codec: &VideoCodec| video.is_some_and(|it| codec.parse_config(it).is_ok());
-        let mut codecs = [announced].into_iter().chain(VideoCodec::IN_CONTAINERS);
+        let mut codecs = [announced].into_iter().chain(VideoCodec::ALL);
         let codec = codecs.find(parses).unwrap_or(announced);
         let both = with_both_tracks(&opus::without_transcoding(catalog));
         let audio = audio.or(both.audio().map(|it| &it.config));
@@ -64,6 +64,36 @@ impl Format {
             audio: other.audio.clone(),
             ..self.clone()
         }
+    }
+
+    /// Its audio with H.264 of this config.
+    pub fn with_h264(&self, config: &Bytes) -> Format {
+        Format {
+            codec: String::from_utf8_lossy(&VideoCodec::H264.fourcc()).into(),
+            video: copy(config),
+            audio: self.audio.clone(),
+        }
+    }
+
+    /// Its video with the AAC that Opus is converted to.
+    pub fn with_converted_audio(&self) -> Format {
+        Format {
+            audio: converted::aac_track().config,
+            ..self.clone()
+        }
+    }
+
+    /// Whether every player decodes this track: it is H.264 in a usual profile, or AAC.
+    pub fn is_compatible(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Video => self.catalog().video().is_some_and(VideoTrack::is_usual),
+            Kind::Audio => self.audio != opus::CONFIG,
+        }
+    }
+
+    /// Whether its video can only be black frames. A camera in VP8 may have their config.
+    pub fn is_black(&self) -> bool {
+        self.codec() != VideoCodec::Vp8 && self.video == black_track(self.codec()).config
     }
 
     /// Whether one pair of decoders plays both: at most the video's parameters differ.

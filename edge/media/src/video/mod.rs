@@ -40,7 +40,7 @@ impl VideoCodec {
         VideoCodec::Vp8,
     ];
 
-    /// The codecs that FLV and MP4 carry.
+    /// The codecs that live viewers get in FLV and MP4.
     pub const IN_CONTAINERS: [VideoCodec; 3] =
         [VideoCodec::H264, VideoCodec::Hevc, VideoCodec::Av1];
 

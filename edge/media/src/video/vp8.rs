@@ -10,6 +10,10 @@ const START_CODE: [u8; 3] = [0x9d, 0x01, 0x2a];
 const FRAME_TAG: usize = 3;
 const RECORD: usize = 7;
 
+/// The content of the `vpcC` box (VP Codec ISO Media File Format Binding): version 1, profile 0, level 1, 8 bits, 4:2:0,
+/// limited range, BT.601 (§9.2), and no initialization data.
+pub(crate) const VPCC: [u8; 12] = [1, 0, 0, 0, 0, 10, 0x82, 6, 6, 6, 0, 0];
+
 /// A parsed decoder config.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {

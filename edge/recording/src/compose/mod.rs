@@ -156,7 +156,12 @@ pub fn run<'a>(
         })?;
         let (streams, mut clips) = (streams(&manifest, options.stream.as_deref())?, Vec::new());
         for (index, stream) in streams.iter().enumerate() {
-            let playlist = work.get(stream.playlist.clone()).await?;
+            // An edge of the previous release has only the other one (`release_0_9`).
+            let published = stream.playlist.replace("/index.m3u8", "/published.m3u8");
+            let playlist = match read(published).await {
+                Ok(Some(playlist)) => playlist,
+                _ => work.get(stream.playlist.clone()).await?,
+            };
             clips.extend(clips::clips(
                 index,
                 stream,

@@ -7,14 +7,19 @@
 //! * `renditions`: lists a generation's renditions in its catalog, and publishes each while it has subscribers.
 //! * `demand`: asks the controller who transcodes them.
 //! * `worker`: does such a job, at this or another edge.
+//! * `stored`: converts the segments of recordings for a replay.
 
 mod demand;
 mod output;
 mod renditions;
+mod stored;
 mod worker;
 
 pub use longspan_jobs::Ffmpeg;
 pub use longspan_transcode::video::Encoder;
 
-pub use self::worker::{Config, serve};
+pub use self::{
+    stored::Converter,
+    worker::{Config, serve},
+};
 pub(crate) use self::{demand::Demands, renditions::TranscodedRenditions};

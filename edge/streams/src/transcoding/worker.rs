@@ -58,6 +58,8 @@ const SCREEN_RATE: f64 = 15.0;
 pub struct Config {
     /// How many renditions at once; 0: none.
     pub jobs: u32,
+    /// The operator has not asked for it: it begins once ffmpeg works, and is no reason for a warning until then.
+    pub is_optional: bool,
     /// With what.
     pub ffmpeg: Ffmpeg,
 }
@@ -68,11 +70,10 @@ pub fn serve(streams: &Arc<Streams>, config: Config) {
         return;
     }
     counter!("longspan_video_transcode_failures_total").increment(0);
-    streams
-        .jobs
-        .update_abilities(|it| it.transcode_slots = config.jobs);
-    streams.publications.demands.assume_available();
-    let abilities = report_abilities(streams.clone(), config.ffmpeg.clone());
+    if !config.is_optional {
+        offer(streams, config.jobs);
+    }
+    let abilities = report_abilities(streams.clone(), config.clone());
     streams
         .tasks
         .spawn(streams.stop.clone().run_until_cancelled_owned(abilities));
@@ -95,23 +96,34 @@ pub fn serve(streams: &Arc<Streams>, config: Config) {
     });
 }
 
-async fn report_abilities(streams: Arc<Streams>, ffmpeg: Ffmpeg) {
+fn offer(streams: &Streams, jobs: u32) {
+    (streams.jobs).update_abilities(|it| it.transcode_slots = jobs);
+    streams.publications.demands.assume_available();
+}
+
+async fn report_abilities(streams: Arc<Streams>, config: Config) {
     let refuse = |why: &str| {
         streams
             .jobs
             .update_abilities(|it| it.transcode_refusal = why.into())
     };
     let mut logged = String::new();
-    while let Err(why) = ffmpeg.test().await {
+    while let Err(why) = config.ffmpeg.test().await {
         let warning = format!("cannot transcode video: {why}");
         if logged != warning {
             tracing::warn!("{warning}");
             logged.clone_from(&warning);
         }
-        refuse(&why);
-        streams.node.set_warning(FFMPEG, Some(warning));
+        if !config.is_optional {
+            refuse(&why);
+            streams.node.set_warning(FFMPEG, Some(warning));
+        }
         sleep(TEST_AGAIN).await;
     }
+    if config.is_optional {
+        offer(&streams, config.jobs);
+    }
+    streams.converter.ffmpeg.get_or_init(|| config.ffmpeg);
     streams.node.set_warning(FFMPEG, None);
     loop {
         refuse(if streams.is_overloaded() {

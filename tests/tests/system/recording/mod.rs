@@ -1,5 +1,6 @@
 //! Recording and replay.
 
+mod codecs;
 mod ends;
 pub mod faults;
 pub mod lifecycle;
