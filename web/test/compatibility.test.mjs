@@ -30,6 +30,7 @@ test("the sources use newer APIs only where they work without them", () => {
     "src/classroom/layout.ts: Document.exitFullscreen", // the main area still fills the window
     "src/classroom/layout.ts: Document.fullscreenElement",
     "src/classroom/layout.ts: Element.requestFullscreen",
+    "src/classroom/replay-position.ts: PerformanceNavigationTiming.type", // the same link then continues, as after a reload
     "src/classroom/studio.ts: MediaDevices.getDisplayMedia", // its button is hidden
   ]);
 });

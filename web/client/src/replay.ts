@@ -7,7 +7,7 @@ import { LongspanError } from "./error.js";
 import { Emitter } from "./media/emitter.js";
 import { type Presence, presenceOf } from "./presence.js";
 import { Damaged, Files, type RecordingsOptions, Refused } from "./replay/files.js";
-import { gapsAt, type Manifest, type Outline, positionAt, streamsAt } from "./replay/manifest.js";
+import { gapsAt, type Manifest, type Outline, positionAt, type RecordedStream, streamsAt } from "./replay/manifest.js";
 import { MessageCursor, type MessageEvent } from "./replay/messages.js";
 import { Pages } from "./replay/pages.js";
 import { Track } from "./replay/track.js";
@@ -59,7 +59,17 @@ export interface ReplayViewer {
 }
 
 /** A file to download; null: the chat. */
-export interface Download { stream: string | null; start: number; end: number; url: string }
+export interface Download {
+  stream: string | null;
+  start: number;
+  end: number;
+  /** In the publisher's codecs. */
+  url: string;
+  /** The name of a further audio track of the stream, which the file has without the video. */
+  track?: string;
+  /** Unless the file is H.264 and AAC: one that is, or why there is none. It responds with 503 `converting` until it is ready. */
+  compatible?: { url: string; problem: string | null };
+}
 
 /** Opens a recording, the newest by default, and plays it. */
 export function replay(options: ReplayOptions): Replay {
@@ -152,12 +162,19 @@ export class Replay extends Emitter<ReplayEvent> {
     return viewer;
   }
 
-  /** The chat as text, and an MP4 for each part of each stream. The links expire after some hours. */
+  /** The chat as text, and an MP4 for each part of each stream and further audio track. The links expire after some hours. */
   async downloads(): Promise<Download[]> {
     await this.refresh();
     const { manifest, files, start, end } = this;
-    const parts = manifest?.streams.flatMap(({ stream, parts }) => parts.map((it) => ({ stream, start: it.start_ms, end: it.end_ms, url: it.download })));
-    return parts ? [...parts, { stream: null, start, end, url: "chat.txt" }].map((it) => ({ ...it, url: new URL(it.url, files.url).href })) : [];
+    const urlOf = (path: string) => new URL(path, files.url).href;
+    const filesOf = ({ stream, parts, compatible, audio_tracks = {} }: RecordedStream): Download[] => [
+      ...parts.map(({ start_ms, end_ms, download }) => ({
+        stream, start: start_ms, end: end_ms, url: urlOf(download),
+        ...(compatible && { compatible: { url: urlOf(download.replace(/download(\.mp4[^/]*)$/, "compatible$1")), problem: compatible.problem } }),
+      })),
+      ...Object.entries(audio_tracks).flatMap(([track, recorded]) => filesOf(recorded).map((file) => ({ ...file, stream, track }))),
+    ];
+    return manifest ? [...manifest.streams.flatMap(filesOf), { stream: null, start, end, url: urlOf("chat.txt") }] : [];
   }
 
   /** It is empty if the edge cannot read it. */

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { Files } from "../dist/replay/files.js";
-import { continues, positionAt, streamsAt } from "../dist/replay/manifest.js";
+import { continues, playable, positionAt, streamsAt } from "../dist/replay/manifest.js";
 import { MessageCursor, parsePage } from "../dist/replay/messages.js";
 import { parsePlaylist } from "../dist/replay/playlist.js";
 
@@ -30,6 +30,14 @@ test("positions stay valid while a stream grows, but not when a segment is omitt
   assert.ok(continues(before, streamOf([0, 8_000, 0], [20_000, 22_000, 8_000])));
   assert.ok(!continues(before, streamOf([0, 2_000, 0], [4_000, 12_000, 2_000])));
   assert.ok(!continues(before, streamOf([2_000, 12_000, 0])));
+});
+
+test("a player gets the conversion only if it needs it, and learns which video it lacks", () => {
+  const choice = (codecs, problem, plays) => Object.values(playable({ playlist: "own", parts: [{ codecs }], compatible: { playlist: "converted", problem } }, plays));
+  assert.deepEqual(choice("avc1.42,opus", null, () => true), ["own", ""]);
+  assert.deepEqual(choice("avc1.42,opus", null, (type) => !type.includes("opus")), ["converted", ""]);
+  assert.deepEqual(choice("vp08.00,opus", "no ffmpeg", () => true), ["converted", "vp08.00"]);
+  assert.deepEqual(playable({ playlist: "own", parts: [{ codecs: "avc1.42,opus" }] }, () => false), { playlist: "own", lacks: "" });
 });
 
 test("a CDN that does not forward a recording is left for the edge", async (t) => {

@@ -105,6 +105,7 @@ export const chinese: Record<Key, string> = {
   captions: "字幕", captionsIn: "字幕：{0}", captionsOff: "关闭", typeCaptions: "输入字幕", captionHint: "按回车键结束一条字幕",
   captionLanguage: "语言代码，如 en 或 zh-Hans", captionsFile: "字幕，{0}（WebVTT）",
   wholeClass: "整堂课（MP4）", createFile: "生成", exportLacks: "文件内容不完整：{0}", exportWaits: "排队中",
+  audioOf: "{0}的音轨 {1}", asPublished: "{0}（原始格式）", converting: "正在转换… {0}", notConverted: "无法转换为通用格式：{0}",
   pollOpened: "新的投票（见“投票”标签页）：{0}", pollEnded: "投票已结束：{0}",
   invitedNews: "老师邀请你上台。选择“上台”接受，或按 Esc 键拒绝。",
   "color.0": "黑色", "color.1": "红色", "color.2": "绿色", "color.3": "黄色",

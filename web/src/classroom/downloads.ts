@@ -27,6 +27,12 @@ export class Downloads {
       this.row.replaceChildren();
     });
     this.row.addEventListener("click", ({ target }) => { if ((target as Element).closest("button")) void this.export(); });
+    this.dialog.addEventListener("click", (event) => {
+      const link = (event.target as Element).closest<HTMLAnchorElement>("a[href*='/compatible.mp4']:not([data-state=ready])");
+      if (!link) return;
+      event.preventDefault();
+      if (link.dataset.state !== "converting") void this.convert(link);
+    });
   }
 
   show(replay: Replay): void {
@@ -38,13 +44,41 @@ export class Downloads {
     const [files, outline] = await Promise.all([replay.downloads(), replay.outline().catch(() => null)]);
     const members = [...replay.state.keys()].flatMap((key) => /^longspan\.name\/(.*)/.exec(key)?.[1] ?? []);
     const nameOf = (stream: string) => this.lesson.nameOf(members.find((member) => streamOf(member) === stream) ?? stream);
-    const links = files.filter(({ stream }) => !isOfGroup(stream ?? "")).map(({ stream, start, end, url }) => ({
-      text: stream === null ? t("chatText") : t("videoOf", nameOf(stream)),
-      detail: `${clock(start - replay.start)}–${clock(end - replay.start)}`, href: url, isDownload: true,
-    }));
+    const links = files.filter(({ stream }) => !isOfGroup(stream ?? "")).flatMap(({ stream, start, end, url, track, compatible }) => {
+      const text = stream === null ? t("chatText") : track ? t("audioOf", nameOf(stream), track) : t("videoOf", nameOf(stream));
+      const link = { text, detail: `${clock(start - replay.start)}–${clock(end - replay.start)}`, href: url, isDownload: true };
+      if (!compatible) return link;
+      const published = { ...link, text: t("asPublished", text) };
+      return compatible.problem ? { ...published, detail: t("notConverted", compatible.problem) } : [{ ...link, href: compatible.url }, published];
+    });
     const chat = files.find(({ stream }) => stream === null)?.url;
     const captions = outline?.languages.map((language) => ({ text: t("captionsFile", language), detail: "", href: new URL(`captions/${language}.vtt`, chat).href, isDownload: true }));
     return [...links, ...captions ?? []];
+  }
+
+  /** Each request has the edge convert more of the file. It is saved when it is ready. */
+  private async convert(link: HTMLAnchorElement): Promise<void> {
+    const status = link.nextElementSibling ?? link;
+    const detail = (link.dataset.detail ??= status.textContent ?? "");
+    status.setAttribute("role", "status");
+    let [state, text] = ["converting", t("converting", "0 %")];
+    while (state === "converting" && this.dialog.open && link.isConnected) {
+      [link.dataset.state, status.textContent] = [state, text];
+      try {
+        const response = await fetch(link.href, { cache: "no-store" });
+        if (response.ok) void response.body?.cancel();
+        const { error = "ready", message = "" } = response.ok ? {} : await response.json() as { error: string; message: string };
+        state = error;
+        text = response.ok ? detail : state === "converting" ? t("converting", /\d+ %/.exec(message)?.[0] ?? "") : t("notConverted", message);
+      } catch (error) {
+        [state, text] = ["failed", t("notConverted", (error as Error).message)];
+      }
+    }
+    [link.dataset.state, status.textContent] = [state, text];
+    if (state !== "ready" || !this.dialog.open) return;
+    // A browser would block a new window this long after the click.
+    link.removeAttribute("target");
+    link.click();
   }
 
   private async poll(): Promise<void> {

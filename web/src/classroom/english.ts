@@ -103,6 +103,7 @@ export const english = {
   captions: "Captions", captionsIn: "Captions: {0}", captionsOff: "off", typeCaptions: "Type captions", captionHint: "Enter ends a caption",
   captionLanguage: "Language code, such as en or zh-Hans", captionsFile: "Captions, {0} (WebVTT)",
   wholeClass: "Whole class (MP4)", createFile: "Create", exportLacks: "The file is incomplete: {0}", exportWaits: "waiting",
+  audioOf: "Audio track {1} of {0}", asPublished: "{0}, original format", converting: "converting… {0}", notConverted: "Not available for all devices: {0}",
   pollOpened: "New poll, in the Poll tab: {0}", pollEnded: "The poll has ended: {0}",
   invitedNews: "The teacher invited you to the stage. Select Join stage to accept, or press Escape.",
   "color.0": "black", "color.1": "red", "color.2": "green", "color.3": "yellow",

@@ -75,7 +75,7 @@ export class Recordings {
 
   private linkTo({ id, state, started_ms, ended_ms }: Recording): FileLink {
     const url = new URL(location.href);
-    url.searchParams.delete("group");
+    for (const name of ["group", "t"]) url.searchParams.delete(name);
     url.searchParams.set("replay", id);
     const length = ended_ms !== null ? clock(ended_ms - started_ms) : this.lesson.refusal === null ? t("inProgress") : "";
     return { text: dateOf(started_ms), detail: state === "failed" ? t("incomplete") : length, href: url.href };

@@ -1,7 +1,7 @@
 // When the page shows a recording: because its URL names one, or because a member of the live room has rewound.
 
 import { breakoutOf } from "../../client/src/classroom";
-import { type LongspanError, type RecordingsOptions, replay, type ReplayEvent } from "../../client/src/index";
+import { type LongspanError, type RecordingsOptions, replay, type Replay, type ReplayEvent } from "../../client/src/index";
 import { byId, element, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { alertHere } from "./alert";
@@ -10,6 +10,7 @@ import { icon } from "./icons";
 import type { Lesson } from "./lesson";
 import { mayReplay } from "./recordings";
 import { ReplayBar } from "./replay-bar";
+import { firstPosition, keepPosition } from "./replay-position";
 import { t } from "./text";
 
 /** How far before the end of what is stored a rewind starts. */
@@ -41,7 +42,15 @@ export class Replays {
 
   openFromUrl(): void {
     this.isOnly = Boolean(this.wanted);
-    if (this.wanted) this.open(this.wanted === "latest" ? undefined : this.wanted, 0);
+    if (!this.wanted) return;
+    const { id, offset, rate } = firstPosition(this.wanted);
+    const opened = this.open(id, offset);
+    opened.rate = rate;
+    opened.on("time", () => { if (opened.paused) keepPosition(opened); });
+    opened.on("status", () => keepPosition(opened));
+    addEventListener("pagehide", () => keepPosition(opened));
+    // A phone may discard a hidden page without any further event.
+    document.addEventListener("visibilitychange", () => keepPosition(opened));
   }
 
   /** Follows the live room. A member who is needed there, on stage or in a breakout room, returns to it. */
@@ -61,11 +70,12 @@ export class Replays {
     this.bar.draw();
   }
 
-  private open(id: string | undefined, offset: number): void {
+  private open(id: string | undefined, offset: number): Replay {
     const it = replay({ ...this.source(), id, offset, onEvent: (event) => { if (it === this.lesson.replay) this.receive(event); } });
     this.lesson.showReplay(it);
     this.events.jumped();
     if (!this.isOnly) requestAnimationFrame(() => byId("play").focus());
+    return it;
   }
 
   private goLive(): void {

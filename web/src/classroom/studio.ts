@@ -19,6 +19,8 @@ import { sessionOf } from "./webrtc";
 const SPEECH_LEVEL = 0.36;
 const SPEECH_PAUSE_MS = 2_000;
 
+/** A larger screen is scaled down: phones decode no more, and edges convert at most 4096×2304 pixels. */
+const SHARED_VIDEO = { width: { max: 2_560 }, height: { max: 1_600 }, frameRate: { max: 15 } };
 /** Browsers would treat it as speech from a microphone. The class's own voices are left out of a whole system's audio. */
 const SHARED_AUDIO = { channelCount: 2, echoCancellation: false, noiseSuppression: false, autoGainControl: false, restrictOwnAudio: true };
 
@@ -264,7 +266,7 @@ export class Studio {
   private async shareScreen(): Promise<void> {
     const { publisher } = this;
     // The user may change their mind: that is no error.
-    const media = await navigator.mediaDevices.getDisplayMedia({ video: { frameRate: { max: 15 } }, audio: SHARED_AUDIO }).catch(() => null);
+    const media = await navigator.mediaDevices.getDisplayMedia({ video: SHARED_VIDEO, audio: SHARED_AUDIO }).catch(() => null);
     if (!media || !publisher || publisher !== this.publisher || this.screen) return stop(media);
     // Text stays sharp, and moves less smoothly.
     for (const track of media.getVideoTracks()) track.contentHint = "detail";

@@ -10,7 +10,11 @@ export interface RecordedStream {
   duration_ms: number;
   /** In order. Between them the stream was not published. */
   spans: Span[];
-  parts: { start_ms: number; end_ms: number; download: string }[];
+  parts: { start_ms: number; end_ms: number; codecs: string; download: string }[];
+  /** Its further audio tracks, by name. */
+  audio_tracks?: Record<string, RecordedStream>;
+  /** Unless it is H.264 and AAC: its conversion, whose video is black if there is a `problem`. */
+  compatible?: { playlist: string; problem: string | null };
 }
 
 export interface Manifest {
@@ -63,6 +67,15 @@ function spanAt(spans: readonly Span[], time: number, bridge: number, end = Infi
 export function positionAt({ spans }: RecordedStream, time: number): number | null {
   const span = spanAt(spans, time, SEAM_MS);
   return span ? span.position_ms + time - span.start_ms : null;
+}
+
+/** The playlist for a player that `plays` some MIME types, and the codecs whose video it will not get. */
+export function playable({ playlist, parts, compatible }: RecordedStream, plays: (type: string) => boolean): { playlist: string; lacks: string } {
+  // No browser plays VP8 in MP4, whatever it says.
+  const refused = compatible && parts.filter(({ codecs }) => codecs.startsWith("vp08") || !plays(`video/mp4; codecs="${codecs}"`));
+  if (!refused?.length) return { playlist, lacks: "" };
+  const lacks = compatible?.problem ? refused[0]?.codecs.split(",")[0] : "";
+  return { playlist: compatible?.playlist ?? playlist, lacks: lacks ?? "" };
 }
 
 export const gapsAt = ({ gaps }: Manifest, time: number) => gaps.filter(({ start_ms, end_ms }) => start_ms <= time && time < end_ms);

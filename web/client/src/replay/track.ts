@@ -3,7 +3,7 @@
 import { playsHls } from "../media/playback.js";
 import { LiveSource } from "../media/timeline.js";
 import type { Files } from "./files.js";
-import { continues, type RecordedStream } from "./manifest.js";
+import { continues, playable, type RecordedStream } from "./manifest.js";
 import { type SegmentEvents, Segments } from "./segments.js";
 
 /** An element that is further from its position than this seeks, in seconds. A seam between spans is shorter. */
@@ -37,20 +37,23 @@ export class Track {
   private failedAt = -Infinity;
   private skipped = { from: 0, to: 0 };
   private nudge = 0;
+  private source: ReturnType<typeof playable>;
 
   constructor(private recorded: RecordedStream, private readonly files: Files, private readonly events: TrackEvents) {
+    this.source = this.sourceOf(recorded);
     for (const type of ["loadedmetadata", "seeked", "canplay", "error"]) this.video.addEventListener(type, () => events.changed());
   }
 
   get stream(): RecordedStream { return this.recorded; }
   /** From a newer manifest. */
   set stream(stream: RecordedStream) {
-    if (!continues(this.recorded, stream)) this.release();
-    this.recorded = stream;
+    const source = this.sourceOf(stream);
+    if (!continues(this.recorded, stream) || source.playlist !== this.source.playlist) this.release();
+    [this.recorded, this.source] = [stream, source];
   }
 
   /** What the browser cannot play; "" if it can. */
-  get unsupported(): string { return LiveSource || playsHls() ? this.segments?.unsupported ?? "" : "HLS"; }
+  get unsupported(): string { return LiveSource || playsHls() ? this.segments?.unsupported || this.source.lacks : "HLS"; }
 
   /** The clock has jumped. */
   seek(): void { this.mustSeek = true; }
@@ -62,7 +65,7 @@ export class Track {
     if (video.error || (this.stalledSince !== null && performance.now() - this.stalledSince > STALL_MS)) this.recover(position);
     if (position >= this.skipped.from && position < this.skipped.to) return this.without("damaged");
     if (!this.isOpen) this.open();
-    const target = this.segments?.at(this.recorded, position) ?? position;
+    const target = this.segments?.at({ ...this.recorded, playlist: this.source.playlist }, position) ?? position;
     if (typeof target !== "number") return this.without(target);
     if (!this.segments && position > this.recorded.duration_ms / 1_000 - END) return this.without("absent");
     const isInHole = target > position && video.currentTime < target - 0.001;
@@ -94,10 +97,14 @@ export class Track {
     this.video.remove();
   }
 
+  private sourceOf(stream: RecordedStream): ReturnType<typeof playable> {
+    return playable(stream, (type) => (LiveSource ? LiveSource.isTypeSupported(type) : this.video.canPlayType(type) !== ""));
+  }
+
   private open(): void {
     this.isOpen = true;
     if (LiveSource) this.segments = new Segments(this.video, this.files, this.broken, this.events);
-    else this.video.src = new URL(this.recorded.playlist, this.files.url).href;
+    else this.video.src = new URL(this.source.playlist, this.files.url).href;
   }
 
   private release(): void {

@@ -74,6 +74,15 @@ test("a recording is replayed", async (t) => {
     await is(page, "the downloads are listed", `[...document.querySelectorAll("#files a")].map((it) => it.href.split("/").at(-1)).join() === "download.mp4,download.mp4,chat.txt"`);
   });
 
+  await t.test("a reload keeps its position and speed, and a link names a position", async () => {
+    await is(page, "the address has the position", `new URLSearchParams(location.search).get("t") === "${(HOURS - 0.5) * 3_600}"`);
+    await run(page, "$('#files').close(); window.isOld = true");
+    await page.call("Page.reload");
+    await is(page, "it continues", `!window.isOld && $("#speed")?.value === "2" && $("#seek").valueAsNumber > ${(HOURS - 0.5) * 3_600_000}`);
+    await page.call("Page.navigate", { url: `${url}&t=1:00:00` });
+    await is(page, "it begins there", `$("#speed")?.value === "1" && $("#time").textContent.startsWith("1:0")`);
+  });
+
   await t.test("an unknown recording is reported", async () => {
     await page.call("Page.navigate", { url: url.replace("latest", "gone") });
     await is(page, "it says so", "seen('#refusal')?.includes('does not exist')");
