@@ -14,6 +14,8 @@ address() { awk -v name="$1" '$1 == name { print $3 }' "$MACHINES/list"; }
 inventory() {
   local name region address groups group
   printf '[all:vars]\nansible_connection=machine\nansible_become=false\nansible_python_interpreter=/usr/bin/python3\n'
+  # The machines' repository lacks ffmpeg, which would take longer to install than all the rest.
+  echo longspan_ffmpeg=False
   while read -r name region address groups; do
     [[ " $* " == *" $name "* ]] || continue
     for group in ${groups//+/ }; do

@@ -16,6 +16,8 @@ longspan_listen: "{{ longspan_machines[inventory_hostname].private }}"
 longspan_package: ""
 longspan_package_state: present
 longspan_settings: {}
+# Whether edges that transcode get ffmpeg and the fonts from apt.
+longspan_ffmpeg: true
 longspan_start: true
 longspan_wait_s: 120
 longspan_hold_version: false
