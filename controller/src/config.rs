@@ -30,6 +30,8 @@ pub struct Config {
     pub store: StoreConfig,
     /// The daily snapshots of an embedded store.
     pub snapshots: Option<Snapshots>,
+    /// The file for the history that exceeds the store's limits. It is created when it is needed.
+    pub history_file: PathBuf,
     /// TLS for gRPC. `None` is accepted on loopback addresses only: without certificates, whoever reaches the
     /// port can pose as any node.
     pub tls: Option<Tls>,

@@ -26,6 +26,7 @@ use longspan_platform::{
 };
 use longspan_store::{
     Store,
+    archive::HistoryFile,
     embedded::{Embedded, snapshots::Snapshots},
     etcd::Etcd,
 };
@@ -35,6 +36,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often the daily snapshot is checked. Before the first check nodes have joined, and have shown any loss of the store.
 const SNAPSHOT_CHECK: Duration = Duration::from_secs(600);
+/// The pause between two steps in which a file of history is handed over, and when there is nothing to do.
+const HAND_OVER_STEP: Duration = Duration::from_secs(1);
+const HAND_OVER_CHECK: Duration = Duration::from_secs(10);
 
 /// Why a controller did not start.
 #[derive(Debug, thiserror::Error)]
@@ -249,6 +253,8 @@ impl Controller {
             spawn_until(&shutdown, "certificate renewal", keep);
         }
         let (settings, store) = (self.settings, self.handle.store.clone());
+        let hand_over = hand_over_history(settings.history.clone(), self.handle.clone());
+        spawn_until(&shutdown, "file of history", hand_over);
         let import = async move {
             let keys = keys::follow_key_file(&settings, &*store);
             tokio::join!(keys, settings.keep_sharing(&*store))
@@ -375,6 +381,22 @@ async fn keep_snapshots(snapshots: Snapshots, handle: Handle) {
     }
 }
 
+/// While another controller leads, this one's file of history moves to it.
+async fn hand_over_history(file: HistoryFile, mut handle: Handle) {
+    let is_follower = |it: &Leadership| matches!(it, Leadership::Other(_));
+    while handle.leadership.wait_for(is_follower).await.is_ok() {
+        let pause = match file.hand_over(&*handle.store).await {
+            Ok(true) => HAND_OVER_STEP,
+            Ok(false) => HAND_OVER_CHECK,
+            Err(why) => {
+                tracing::warn!(%why, "cannot hand over the file of history");
+                HAND_OVER_CHECK
+            }
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
 fn spawn_until(
     shutdown: &CancellationToken,
     name: &'static str,
@@ -409,6 +431,7 @@ fn settings(config: &Config) -> Settings {
         config.id.clone(),
         Vault::new(config.id.clone(), secrets.chain(own_key)),
         enrolment.and_then(|enrolment| enrolment.user_keys.clone()),
+        config.history_file.clone(),
         own_key.unwrap_or_default(),
         config.shared.clone(),
     )

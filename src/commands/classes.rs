@@ -139,17 +139,20 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             }
             let path = with_query("/classes", &query);
             if excel {
-                warn_of_more(&output::decode(&api.get(&path).await?)?);
-                return room_events::print_csv(
-                    &api.text(&with_query("/classes.csv", &query)).await?,
-                );
+                let json = api.get(&path).await?;
+                warn_of_more(&output::decode(&json)?);
+                room_events::print_csv(&api.text(&with_query("/classes.csv", &query)).await?)?;
+                return printable::check_whole(&json, &["missing"]);
             }
             let render = if impaired { class_quality::list } else { list };
             let render = |page: Classes| {
                 warn_of_more(&page);
                 render(page)
             };
-            printable::get(context, &path, watch, render).await
+            let once = async || {
+                printable::show_whole(context.format, api.get(&path).await?, &["missing"], &render)
+            };
+            watch.repeat(once).await
         }
         Verb::Show { id } => {
             let json = match api.get(&format!("/classes/{}", escape(&id))).await {

@@ -213,6 +213,7 @@ pub const KEYS: &[Key] = &[
     key("store.path", Kind::Path, CONTROLLER, "Database file of the embedded store"),
     key("store.snapshots", Kind::Number, CONTROLLER, "Number of daily snapshots of the embedded store to keep; 0: none").or("7"),
     key("store.snapshot_dir", Kind::Path, CONTROLLER, "Directory of those snapshots, best on another disk. Default: snapshots, beside store.path"),
+    key("store.history_file", Kind::Path, CONTROLLER, "File for the history that exceeds the store's limits. Default: history.redb beside store.path; with etcd, history-ID.redb beside admin.token_file"),
     key("store.endpoints", Kind::Texts, CONTROLLER, "URLs of the etcd members: http://host:2379 or https://host:2379"),
     key("store.ca", Kind::Path, CONTROLLER, "CA certificate of the etcd members (PEM); required for https://"),
     key("store.cert", Kind::Path, CONTROLLER, "Client certificate for etcd (PEM), if etcd requires one"),

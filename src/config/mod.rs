@@ -268,6 +268,8 @@ pub enum Store {
         snapshots: Option<f64>,
         /// Their directory.
         snapshot_dir: Option<PathBuf>,
+        /// The file for old history.
+        history_file: Option<PathBuf>,
         /// Delete all records that depend on leases of an earlier run.
         #[serde(default)]
         clear_leases: bool,
@@ -294,6 +296,8 @@ pub struct Etcd {
     pub prefix: String,
     /// Remove its history. Default: if nobody else uses it.
     pub compact: Option<bool>,
+    /// The file for old history.
+    pub history_file: Option<PathBuf>,
     /// Delete all records that depend on leases of an earlier run.
     #[serde(default)]
     pub clear_leases: bool,

@@ -79,6 +79,15 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
     let shared = shared(&config)?;
     let snapshot_max_age = snapshot_max_age(&config)?;
     let snapshots = snapshots(&config.store)?;
+    let token_file = config.admin.token_file.unwrap_or_default();
+    let history_file = match &config.store {
+        Store::Embedded {
+            history_file, path, ..
+        } => (history_file.clone()).unwrap_or_else(|| path.with_file_name("history.redb")),
+        Store::Etcd(etcd) => etcd.history_file.clone().unwrap_or_else(|| {
+            token_file.with_file_name(format!("history-{}.redb", config.controller.id))
+        }),
+    };
     let (store, clear_leases) = match config.store {
         Store::Embedded {
             path, clear_leases, ..
@@ -89,7 +98,6 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
         }
     };
     let capacities = capacities(&config.links)?;
-    let token_file = config.admin.token_file.unwrap_or_default();
     Ok(controller::Config {
         id: config.controller.id,
         grpc_listen: config.controller.grpc_listen,
@@ -99,6 +107,7 @@ pub fn convert(config: config::Controller) -> Outcome<controller::Config> {
         https_listen: config.controller.https_listen,
         store,
         snapshots,
+        history_file,
         enrolment: match &config.tls {
             Some(tls) => enrolment(tls, config.auth.jwt_keys.clone())?,
             None => None,

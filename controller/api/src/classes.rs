@@ -115,6 +115,10 @@ pub struct Classes {
     pub classes: Vec<Class>,
     /// The value of `after` for the next page. Null on the last one.
     pub next: Option<String>,
+    /// The controllers whose files may have classes that are missing here, until they have handed those over to the leader.
+    /// Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingRecords>,
 }
 
 /// A class with what belongs to it.

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 string_enum! {
     /// Where history goes.
     DatabaseState {
-        /// No database is set. History stays in the store.
+        /// No database is set. History stays in the store, and the oldest in the leader's file.
         None = "none",
         /// History moves to the database.
         Connected = "connected",
@@ -26,10 +26,13 @@ pub struct Database {
     pub url: Option<String>,
     /// The countries of the database and the store.
     pub countries: Vec<String>,
-    /// What needs attention, for people. Without a database: that history nears a limit of the store.
+    /// What needs attention, for people. Without a database: that recordings near their limit, or that a file of history is not usable.
     pub problem: Option<String>,
     /// The finished classes, attendance lists, recordings, audit records and usage in the store.
     pub waiting: usize,
+    /// The size of the leader's file, which has the history that exceeds the store's limits. Null if it has none.
+    #[serde(default)]
+    pub file_bytes: Option<u64>,
     /// The erasures that history still has to undergo. What they cover is hidden.
     pub erasures: usize,
     /// The other roles of the database that can read the history, without superusers. `PUBLIC` stands for all.

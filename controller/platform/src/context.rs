@@ -7,7 +7,7 @@ use longspan_core::state::plan::Collections;
 use longspan_proto::ids::NodeId;
 use longspan_store::{
     Author, Collection, Leader, Store, Transaction,
-    archive::{Archive, Database, Setting},
+    archive::{Archive, Database, HistoryFile, Setting},
 };
 
 use crate::{
@@ -31,6 +31,8 @@ pub struct Settings {
     pub outbound: Outbound,
     /// Its file of users' keys.
     pub key_file: Option<PathBuf>,
+    /// Its file of history.
+    pub history: HistoryFile,
     /// Tells it from an earlier machine of the same name.
     pub(crate) installation: String,
     /// Its own values, and those that the controllers share.
@@ -44,10 +46,12 @@ impl Settings {
         id: NodeId,
         vault: Vault,
         key_file: Option<PathBuf>,
+        history_file: PathBuf,
         own_key: &[u8],
         configured: SharedSettings,
     ) -> Settings {
         Settings {
+            history: HistoryFile::new(id.clone(), history_file),
             id,
             vault,
             outbound: Outbound::new(configured.allowed()),
@@ -186,7 +190,7 @@ impl Context {
 
 /// The archive of a term, which decrypts its setting with this controller's secrets.
 fn archive(leader: &Leader, secrets: Secrets) -> Archive {
-    Archive::new(leader, move |setting| {
+    Archive::new(leader, secrets.settings.history.clone(), move |setting| {
         let secrets = secrets.clone();
         let opened = async move {
             let url = reveal(&secrets, &setting).await?;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, DatabaseRequest, DatabaseState, LimitUsage};
 use longspan_clock::unix_ms;
-use longspan_proto::{text::hex, time::Utc};
+use longspan_proto::{ids::NodeId, text::hex, time::Utc};
 use longspan_store::{
     self as store, Author, Resource,
     archive::{Archive, Mark, Mover, Setting},
@@ -15,7 +15,7 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -27,12 +27,12 @@ use crate::{
 
 /// The pause between two rounds that leave nothing to do.
 const ROUND: Duration = Duration::from_secs(1);
-/// How often history beyond the store's limits is deleted, and expired audit records.
+/// How often history beyond the store's limits leaves it, and how often expired audit records are deleted.
 const TRIM: Duration = Duration::from_secs(10);
 const AUDIT_SWEEP: Duration = Duration::from_secs(600);
 /// How long a request waits for a new leader's first round.
 const FIRST_ROUND: Duration = Duration::from_secs(6);
-/// Without a database, history is reported from this share of a limit: there must be time to set one up.
+/// Without a database, recordings are reported from this share of their limit: there must be time to set one up.
 const EARLY_WARNING: f64 = 0.25;
 /// How often the roles that can read the history are listed.
 const READERS_INTERVAL: Duration = Duration::from_secs(10);
@@ -45,6 +45,8 @@ pub struct Database {
     /// The result of the last round, with why the database has failed.
     health: watch::Sender<Option<Result<(), String>>>,
     readers: Mutex<Vec<String>>,
+    /// Why this controller's file cannot be written.
+    file_failure: Mutex<Option<String>>,
 }
 
 impl Database {
@@ -55,13 +57,14 @@ impl Database {
         );
         describe_counter!(
             "longspan_history_dropped_total",
-            "Classes, attendance lists and audit records that were deleted at a `limit` of the store."
+            "Classes, attendance lists and audit records that were deleted at a `limit` of the store, because the leader's file could not take them."
         );
         counter!("longspan_history_dropped_total", "limit" => audit::ROUTINE.name).increment(0);
         Database {
             cx: cx.clone(),
             health: watch::Sender::new(None),
             readers: Mutex::default(),
+            file_failure: Mutex::default(),
         }
     }
 
@@ -74,20 +77,39 @@ impl Database {
         Ok(self.archive().setting().read().await?.get(&()).cloned())
     }
 
-    /// The use of the store's limits on history. Without a database the audit log is meant to be full.
+    /// The use of the store's limits on the history that waits for the database. Without one they are meant to be full.
     pub(crate) async fn limits(&self) -> Result<Vec<LimitUsage>, Error> {
-        let has_database = self.setting().await?.is_some();
-        let mut pools = self.archive().pools()?;
-        pools.retain(|(pool, _)| has_database || ![audit::ROUTINE, audit::SECURITY].contains(pool));
-        let usage = pools.into_iter().map(|(pool, used)| {
-            let limit = if has_database {
-                pool.outbox
-            } else {
-                pool.limit
-            };
-            LimitUsage::new(pool.name, None, used, limit)
-        });
+        if self.setting().await?.is_none() {
+            return Ok(Vec::new());
+        }
+        let pools = self.archive().pools()?.into_iter();
+        let usage = pools.map(|(pool, used)| LimitUsage::new(pool.name, None, used, pool.outbox));
         Ok(usage.collect())
+    }
+
+    /// The other controllers that have history in their files.
+    async fn missing_parts(&self) -> Result<Vec<NodeId>, Error> {
+        let parts = self.archive().parts().read().await?;
+        let others = parts.all().map(|(owner, _)| owner.clone());
+        Ok(others.filter(|it| *it != self.cx.settings.id).collect())
+    }
+
+    /// What is lost if this controller is removed.
+    pub async fn loss_with(&self, controller: &NodeId) -> Result<Option<String>, Error> {
+        let has_part = self.missing_parts().await?.contains(controller);
+        Ok(has_part.then(|| {
+            format!("{controller} has old classes or audit records in its file; start it, so that it hands them over")
+        }))
+    }
+
+    /// Gives up the history of a controller that has been removed.
+    pub async fn forget(&self, controller: &NodeId) -> Result<(), Error> {
+        if !self.missing_parts().await?.contains(controller) {
+            return Ok(());
+        }
+        let parts = self.archive().parts();
+        let forget = |tx: &mut _| Ok(parts.delete(tx, controller).map(drop)?);
+        self.cx.change(forget).await
     }
 
     /// Where history goes, and what is wrong.
@@ -147,9 +169,17 @@ impl Database {
         let erasures = (self.archive().erasures().read().await?.all())
             .filter(|(_, erasure)| !erasure.is_final)
             .count();
+        let missing = self.missing_parts().await?;
+        let of_file = self.file_failure.lock().as_ref().map(|why| {
+            format!("old history cannot be written to {why}; free up space or set store.history_file, or it will be deleted")
+        });
+        let of_parts = missing.first().map(|owner| {
+            format!("lists lack old history until {owner} has handed over its file; if it is gone, run longspan node rm {owner} --force")
+        });
         Ok(api::Database {
             state,
-            problem,
+            problem: of_file.or(problem).or(of_parts),
+            file_bytes: self.cx.settings.history.bytes(),
             url: setting.as_ref().map(|setting| setting.address.clone()),
             countries: setting
                 .iter()
@@ -285,27 +315,10 @@ impl Database {
 
     /// Runs while this controller leads.
     pub(crate) async fn run(&self) {
-        let trimming = async {
-            loop {
-                sleep(TRIM).await;
-                for (pool, count) in self.archive().trim().await.unwrap_or_default() {
-                    counter!("longspan_history_dropped_total", "limit" => pool.name)
-                        .increment(count as u64);
-                    if count > 0 && pool != audit::ROUTINE {
-                        tracing::warn!(
-                            count,
-                            limit = pool.name,
-                            "the store is at a limit; the oldest history was deleted"
-                        );
-                    }
-                }
-            }
-        };
         let sweeping = async {
             loop {
                 sleep(AUDIT_SWEEP).await;
-                if let Ok(Some(_)) = self.setting().await
-                    && let Ok(now_ms) = self.cx.retention_ms().await
+                if let Ok(now_ms) = self.cx.retention_ms().await
                     && let Err(why) = self.archive().delete_expired_audit(now_ms).await
                 {
                     tracing::debug!(%why, "cannot delete expired audit records");
@@ -320,7 +333,7 @@ impl Database {
                 sleep(READERS_INTERVAL).await;
             }
         };
-        tokio::join!(self.move_history(), trimming, sweeping, listing);
+        tokio::join!(self.move_history(), sweeping, listing);
     }
 
     async fn move_history(&self) {
@@ -329,7 +342,12 @@ impl Database {
             self.cx.author("history is back in the store"),
         );
         let mut erasures = self.archive().erasures().changes();
+        let mut trimmed = Instant::now();
         loop {
+            if trimmed.elapsed() >= TRIM {
+                self.trim().await;
+                trimmed = Instant::now();
+            }
             let round = mover.round(unix_ms()).await;
             match &round {
                 Ok(_) => self.report(Ok(())),
@@ -344,6 +362,22 @@ impl Database {
                 Err(_) => sleep(ROUND).await,
             }
         }
+    }
+
+    async fn trim(&self) {
+        let Ok(trimmed) = self.archive().trim().await else {
+            return;
+        };
+        for (pool, count) in trimmed.dropped.into_iter().filter(|(_, count)| *count > 0) {
+            counter!("longspan_history_dropped_total", "limit" => pool.name)
+                .increment(count as u64);
+            tracing::warn!(
+                count,
+                limit = pool.name,
+                "the store is at a limit; the oldest history was deleted"
+            );
+        }
+        *self.file_failure.lock() = trimmed.failure;
     }
 
     fn report(&self, health: Result<(), String>) {

@@ -4,6 +4,8 @@ use axum::Json;
 use longspan_api::{
     AuditQuery, AuditRecord, Event, OverrideEffect, OverrideKind, Retention, RoutingPolicy,
 };
+use longspan_platform::Error;
+use longspan_proto::time::Utc;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -41,12 +43,18 @@ pub async fn list_audit_records(
         ..archive::Query::of(app.tenant_filter(filter.tenant.as_deref())?.as_ref(), None)
     };
     let (services, after, limit) = (app.services()?, paging.after_number()?, paging.limit()?);
-    let records = services
-        .database
-        .archive()
-        .audit_records(query, after, limit)
-        .await;
-    let mut records = records.map_err(longspan_platform::Error::from)?;
+    let archive = services.database.archive();
+    let records = archive.audit_records(query, after, limit).await;
+    let mut records = records.map_err(Error::from)?;
+    let oldest_ms = records.get(limit - 1).map(|it| it.at_ms).or(filter.from_ms);
+    let missing = archive.missing_audit_parts(oldest_ms.unwrap_or(0)).await;
+    if let Some((controller, until_ms)) = missing.map_err(Error::from)?.pop() {
+        let why = format!(
+            "{controller} has not handed over its file, which has records up to {}; list those from a later time",
+            Utc(until_ms)
+        );
+        return Err(Error::Unavailable(why).into());
+    }
     for record in &mut records {
         record.change = change(record.at_ms, &record.what);
     }

@@ -55,7 +55,15 @@ pub async fn list_classes_csv(
         "Class,Tenant,Room,Title,Metadata,Started (UTC{hours:+}),Ended (UTC{hours:+}),Participants,Impaired participants,\
          Seconds without audio,Seconds without video,Mean seconds interrupted,Delay (ms),Cause,Culprit,Complete\r\n"
     );
-    for class in list_classes(app, paging, query).await?.0.classes {
+    let list = list_classes(app, paging, query).await?.0;
+    for missing in list.missing {
+        let note = format!(
+            "Classes may be missing from {}: {}",
+            missing.node, missing.reason
+        );
+        csv += &(spreadsheet_text(&note) + "\r\n");
+    }
+    for class in list.classes {
         let cells = [
             class.id,
             spreadsheet_text(&class.tenant),

@@ -73,13 +73,17 @@ pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Repl
         return Err(RequestError::Refused(why).into());
     }
     if !body.0.force
-        && let Some(loss) = services.recordings.loss_with(&id).await?
+        && let Some(loss) = match services.database.loss_with(&id).await? {
+            None => services.recordings.loss_with(&id).await?,
+            of_history => of_history,
+        }
     {
         return Err(RequestError::Refused(format!("{loss}; or give them up with --force")).into());
     }
     let removed = change(&app, &node, MembershipAction::Remove, body).await?;
     if removed.changed {
         services.stores.forget_edge(&id).await?;
+        services.database.forget(&id).await?;
     }
     Ok(removed)
 }

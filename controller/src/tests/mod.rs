@@ -66,6 +66,7 @@ impl Running {
             https_listen: None,
             store,
             snapshots: None,
+            history_file: "/nonexistent/history.redb".into(),
             tls: None,
             admin_token: TOKEN.into(),
             clear_leases: false,

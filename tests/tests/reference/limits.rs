@@ -174,7 +174,7 @@ fn of_pool(declaration: &str) -> Option<[Limit; 2]> {
     let name = name.trim_end_matches('"');
     let limit_of = |suffix: &str, value| {
         let note =
-            format!("{name}{suffix} | backbone: history | The oldest are deleted from the store");
+            format!("{name}{suffix} | backbone: history | The oldest move to the leader's file");
         describe(&note, &number(value))
     };
     Some([

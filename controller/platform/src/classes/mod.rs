@@ -21,10 +21,10 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use longspan_api::{self as api, Page};
 use longspan_clock::unix_ms;
-use longspan_proto::ids::{RoomName, Tenant};
+use longspan_proto::ids::{NodeId, RoomName, Tenant};
 use longspan_store::{
     Author, Collection, Resource,
-    archive::{Query, Retention, Shelf, time_id},
+    archive::{Historic, Query, Retention, Shelf, time_id},
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -126,13 +126,28 @@ impl Classes {
             ..scope.below(below.as_deref()).below(after.as_deref())
         };
         let found = self.all.list(query, limit + 1, |_| true).await?;
+        let oldest_ms = found.get(limit).map(|(_, it)| it.started_ms).or(from_ms);
+        let missing = self.missing_parts(oldest_ms).await?;
         let Page { items, next } = Page::new(found, limit, false, |(id, _)| id.clone());
         let retention = self.retention().await?;
         let classes = items
             .iter()
             .map(|(_, class)| class.view(&retention))
             .collect();
-        Ok(api::Classes { classes, next })
+        Ok(api::Classes {
+            classes,
+            next,
+            missing,
+        })
+    }
+
+    async fn missing_parts(&self, from_ms: Option<u64>) -> Result<Vec<api::MissingRecords>, Error> {
+        let missing = self.all.missing_parts(from_ms.unwrap_or(0)).await?;
+        let view = |(controller, _): (NodeId, _)| api::MissingRecords {
+            node: controller.to_string(),
+            reason: "it has not handed over its file of old classes".into(),
+        };
+        Ok(missing.into_iter().map(view).collect())
     }
 
     /// One page of the impaired classes of a scope that started within a period, the worst first.
@@ -167,7 +182,12 @@ impl Classes {
         let Page { items, next } = Page::new(found, limit, false, |(_, it)| it.label().id);
         let retention = self.retention().await?;
         let classes = items.iter().map(|(_, it)| it.view(&retention)).collect();
-        Ok(api::Classes { classes, next })
+        let missing = self.missing_parts(from_ms).await?;
+        Ok(api::Classes {
+            classes,
+            next,
+            missing,
+        })
     }
 
     /// How a class of this tenant, or of any, went.
@@ -182,7 +202,10 @@ impl Classes {
                 None => "it is running; room why explains its last minutes",
                 Some(end) if end.usage.is_none() => "that comes half a minute after its end",
                 Some(end) if end.quality.is_none() => "it ended before the backbone kept any",
-                Some(_) => "it was deleted when the store reached its limit of history",
+                Some(end) => {
+                    require_parts(&self.reports, end.at_ms).await?;
+                    "it was deleted when the store reached its limit of history"
+                }
             };
             return Err(Error::Refused(format!("class {id} has no report: {why}")));
         };
@@ -250,6 +273,9 @@ impl Classes {
                 booked => booked,
             },
         };
+        if found.is_none() && self.bookings.read().await?.get(&id.to_owned()).is_none() {
+            require_parts(&self.all, 0).await?;
+        }
         found.ok_or_else(|| Error::NotFound(format!("class {}", id.escape_debug())))
     }
 
@@ -297,6 +323,16 @@ impl Classes {
         Some(booking::at(own, at_ms)?.label.clone())
     }
 
+    /// The ID and start of the first booking of a room that starts after this time, within the last week.
+    pub(crate) fn booking_after(&self, room: &RoomName, at_ms: u64) -> Option<(String, u64)> {
+        let all = self.bookings.view().ok()?;
+        let later = all.find(&room.to_string()).filter(|(_, it)| {
+            it.starts_ms > at_ms && it.end.is_none_or(|end| end.at_ms > it.starts_ms)
+        });
+        let (id, first) = later.min_by_key(|(_, it)| it.starts_ms)?;
+        Some((id.clone(), first.starts_ms))
+    }
+
     /// A room's newest class. One in the database is omitted while that does not answer.
     pub(crate) async fn newest(&self, room: &RoomName) -> Result<Option<Arc<Class>>, Error> {
         let stored =
@@ -341,6 +377,7 @@ impl Classes {
         };
         let found = self.attendance.list(query, lists + 1, |_| true).await?;
         if found.len() < lists {
+            require_parts(&self.attendance, class.started_ms).await?;
             return Err(Error::Refused(format!(
                 "the attendance of class {id} was deleted when the store reached its limit of history"
             )));
@@ -425,5 +462,16 @@ impl Classes {
             .find(LIVE)
             .map(|(_, class)| class.clone())
             .collect())
+    }
+}
+
+/// Fails if what was not found may be in another controller's file.
+async fn require_parts<R: Historic>(shelf: &Shelf<R>, from_ms: u64) -> Result<(), Error> {
+    match shelf.missing_parts(from_ms).await?.first() {
+        Some((controller, _)) => Err(Error::Unavailable(format!(
+            "the {} may be in the file of {controller}, which has not handed that over yet",
+            R::KIND
+        ))),
+        None => Ok(()),
     }
 }

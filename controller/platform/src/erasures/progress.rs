@@ -192,9 +192,13 @@ impl Services {
             Duration::ZERO
         };
         if timeout(wait, archive.applied(&attempt.id)).await.is_err() {
-            return Ok(Some(
-                "it is hidden, and waits for the database; see longspan database show".into(),
-            ));
+            let awaited = match archive.unerasable_parts().await?.first() {
+                Some(controller) => format!("the file of {controller}"),
+                None => "the database".into(),
+            };
+            return Ok(Some(format!(
+                "it is hidden, and waits for {awaited}; see longspan database show"
+            )));
         }
         let query = erasure.query();
         Ok(match erasure.identity {

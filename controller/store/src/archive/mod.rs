@@ -1,17 +1,24 @@
 //! History: the store holds what is live, and a PostgreSQL database what is over.
 //!
 //! Every change is a [`Transaction`] of the store, so it needs no database. A finished resource is then copied to the
-//! database and deleted from the store, which is thus the outbox. Without a database it stays, within its [`Pool`].
+//! database and deleted from the store, which is thus the outbox. Without a database it stays within its [`Pool`], and
+//! the rest moves to the leader's [`HistoryFile`].
 //!
 //! * `row`: what a [`Historic`] kind declares; `shelf`: reads one kind from both places.
 //! * `upkeep`: moves, trims and erases one kind; `mover`: does so for all.
+//! * `file`: a controller's file; `overflow`: one kind in it; `parts`: its way to another leader.
 //! * `postgres`: connections and schema; `sql`: the statements.
 //! * `connection_string` and `options`: the syntax and meaning of its URL; `tls` and `legacy_certificate`: whom it trusts.
 
 mod connection_string;
+mod file;
 mod legacy_certificate;
 mod mover;
 mod options;
+mod overflow;
+#[cfg(test)]
+mod overflow_tests;
+mod parts;
 mod postgres;
 mod row;
 mod shelf;
@@ -23,6 +30,8 @@ mod system {
 }
 mod tls;
 mod upkeep;
+#[cfg(test)]
+mod world;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,6 +40,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use longspan_api::AuditRecord;
+use longspan_proto::ids::NodeId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -38,7 +48,9 @@ use tokio::sync::{Semaphore, watch};
 use self::upkeep::Upkeep;
 pub use self::{
     connection_string::ConnectionString,
+    file::HistoryFile,
     mover::Mover,
+    parts::Part,
     postgres::Database,
     row::{Columns, Erasure, Historic, Pool, Query, Retention, Stage, time_id},
     shelf::Shelf,
@@ -95,6 +107,15 @@ impl Resource for Mark {
     type Id = ();
 }
 
+/// The result of [`Archive::trim`].
+#[derive(Debug, Default)]
+pub struct Trimmed {
+    /// The number of resources of each pool that were deleted.
+    pub dropped: Vec<(Pool, usize)>,
+    /// Why the file cannot be written. The store then keeps twice as much.
+    pub failure: Option<String>,
+}
+
 /// Decrypts a setting.
 type Opener =
     Box<dyn Fn(Arc<Setting>) -> BoxFuture<'static, Result<Database, Error>> + Send + Sync>;
@@ -112,6 +133,8 @@ struct Shared {
     setting: Collection<Setting>,
     mark: Collection<Mark>,
     erasures: Collection<Erasure>,
+    file: HistoryFile,
+    parts: Collection<Part>,
     open: Opener,
     opened: tokio::sync::Mutex<Option<(Arc<Setting>, Arc<Database>)>>,
     turns: Mutex<BTreeMap<String, Arc<Semaphore>>>,
@@ -138,6 +161,7 @@ impl Archive {
     /// An archive with the audit log. Get all [shelves](Archive::shelf), then run a [`Mover`].
     pub fn new(
         leader: &Leader,
+        file: HistoryFile,
         open: impl Fn(Arc<Setting>) -> BoxFuture<'static, Result<Database, Error>>
         + Send
         + Sync
@@ -148,6 +172,8 @@ impl Archive {
             setting: leader.collection(),
             mark: leader.collection(),
             erasures: leader.collection(),
+            file,
+            parts: leader.collection(),
             open: Box::new(open),
             opened: Default::default(),
             turns: Mutex::default(),
@@ -192,6 +218,25 @@ impl Archive {
     /// Whether the database has lost writes.
     pub fn mark(&self) -> &Collection<Mark> {
         &self.shared.mark
+    }
+
+    /// The controllers that have history in their files.
+    pub fn parts(&self) -> &Collection<Part> {
+        &self.shared.parts
+    }
+
+    /// The other controllers whose files may have what an erasure covers: more than audit records.
+    pub async fn unerasable_parts(&self) -> Result<Vec<NodeId>, Error> {
+        let parts = self.parts().read().await?;
+        let others = parts.all().filter(|(owner, part)| {
+            **owner != self.shared.file.owner && part.until_ms.keys().any(|it| it != Record::KIND)
+        });
+        Ok(others.map(|(owner, _)| owner.clone()).collect())
+    }
+
+    /// The [missing parts](Shelf::missing_parts) of the audit log.
+    pub async fn missing_audit_parts(&self, from_ms: u64) -> Result<Vec<(NodeId, u64)>, Error> {
+        self.audit.missing_parts(from_ms).await
     }
 
     /// The pending erasures, and those of whole tenants; with their tenant as the label.
@@ -244,14 +289,14 @@ impl Archive {
         Ok(pools?.concat())
     }
 
-    /// Deletes what exceeds the pools, and returns the number of resources for each.
-    pub async fn trim(&self) -> Result<Vec<(Pool, usize)>, Error> {
-        let has_database = self.setting().read().await?.get(&()).is_some();
-        let mut dropped = Vec::new();
+    /// Moves what exceeds the pools to the file. Call it between the [`Mover`]'s rounds, so that no row escapes an erasure.
+    pub async fn trim(&self) -> Result<Trimmed, Error> {
+        let setting = self.setting().read().await?.get(&()).cloned();
+        let mut trimmed = Trimmed::default();
         for shelf in self.shelves() {
-            dropped.extend(shelf.trim(has_database).await?);
+            shelf.trim(setting.as_deref(), &mut trimmed).await?;
         }
-        Ok(dropped)
+        Ok(trimmed)
     }
 
     /// Fails if the store could not hold what would return from the database.
@@ -271,7 +316,8 @@ impl Archive {
     ) -> Result<Vec<AuditRecord>, Error> {
         self.catch_up_with_audit().await?;
         let mut query = query.below(before.map(Record::first_row).as_deref());
-        if query.from_ms.or(query.to_ms).is_some() {
+        let is_filed = self.shared.file.bytes().is_some();
+        if query.from_ms.or(query.to_ms).is_some() && !is_filed {
             // The store first, as in every read.
             let stored = {
                 let table = self.audit.read().await?;

@@ -27,6 +27,8 @@ pub struct Mover {
     numbered: Option<Arc<Setting>>,
     /// The last write to the database with that setting, as of the round before.
     written_ms: u64,
+    /// When another controller last had rows that erasures may cover, Unix ms. None once they have all arrived.
+    awaited_ms: Option<u64>,
 }
 
 /// How far an erasure has been applied. A new leader starts again.
@@ -46,12 +48,14 @@ impl Mover {
             passes: BTreeMap::new(),
             numbered: None,
             written_ms: 0,
+            awaited_ms: None,
         }
     }
 
     /// Erases, and moves history. Fails if the database is down. Returns whether more is due.
     pub fn round(&mut self, now_ms: u64) -> BoxFuture<'_, Result<bool, Error>> {
         Box::pin(async move {
+            self.await_parts(now_ms).await?;
             let mut erasures = self.erase_stored(now_ms).await?;
             let setting = self.archive.setting().read().await?.get(&()).cloned();
             if let Some(setting) = &setting {
@@ -68,13 +72,31 @@ impl Mover {
                 }
                 Some(_) => {
                     for shelf in self.archive.shelves() {
-                        has_more |= shelf.move_out(now_ms).await?;
+                        has_more |= shelf.import().await? | shelf.move_out(now_ms).await?;
+                    }
+                    let shared = &self.archive.shared;
+                    if !has_more && shared.file.bytes().is_some() {
+                        shared.file.hand_over(shared.leader.store()).await?;
                     }
                 }
                 None => {}
             }
             Ok(has_more)
         })
+    }
+
+    /// Rows that are handed over have missed the pending erasures. So those end only with a pass after the last of them.
+    async fn await_parts(&mut self, now_ms: u64) -> Result<(), Error> {
+        if !self.archive.unerasable_parts().await?.is_empty() {
+            self.awaited_ms = Some(now_ms);
+        } else if (self
+            .awaited_ms
+            .take_if(|ms| now_ms.abs_diff(*ms) >= SETTLED_MS))
+        .is_some()
+        {
+            self.passes.clear();
+        }
+        Ok(())
     }
 
     /// A store that was restored or lost would repeat the numbers of archived audit records. This also tests the database.
@@ -171,7 +193,9 @@ impl Mover {
                 turns.entry(erasure.tenant.clone()).or_insert(0),
             );
             let has_step = pass.shelf < shelves.len()
-                || (!erasure.is_final && is_settled(&erasure, pass.began_ms));
+                || (self.awaited_ms.is_none()
+                    && !erasure.is_final
+                    && is_settled(&erasure, pass.began_ms));
             if has_step && *turn < ERASURES_PER_ROUND {
                 *turn += 1;
                 due.push((id, erasure));
@@ -195,7 +219,7 @@ impl Mover {
                 }
                 pass.shelf += 1;
             }
-            if pass.shelf < shelves.len() {
+            if pass.shelf < shelves.len() || self.awaited_ms.is_some() {
                 continue;
             }
             let applied = &archive.shared.applied;

@@ -13,7 +13,7 @@ pub(super) const OUTBOX: &str = "outbox";
 /// A cached kind of resource that moves to the database when it is finished. Its [indexes](Resource::indexes) must
 /// include its [`labels`](Historic::labels).
 pub trait Historic: Resource {
-    /// How much of it the store keeps. Without pools nothing is dropped.
+    /// How much of it the store keeps. Without pools it keeps all.
     const POOLS: &'static [Pool] = &[];
     /// Whether an [`Erasure`] of its tenant or room applies to it.
     const IS_OWNED: bool = false;
@@ -62,7 +62,7 @@ pub enum Stage {
     Gone,
 }
 
-/// A bound on history in the store. Beyond it, the tenant that has the most of one label loses its oldest rows.
+/// A bound on history in the store. Beyond it, the oldest rows of the tenant that has the most of one label leave it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pool {
     /// What is counted.

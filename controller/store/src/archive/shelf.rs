@@ -1,4 +1,4 @@
-//! The history of one kind, read from the store and the database as one list.
+//! The history of one kind, read from the store, the leader's file and the database as one list.
 
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
@@ -18,8 +18,8 @@ const DELETED_ROWS: usize = 2_000;
 /// A service gets one from [`Archive::shelf`](super::Archive::shelf). As a [`Collection`] it is the part in the store,
 /// through which all changes go: to change an archived resource, put it there.
 ///
-/// A resource is deleted from the store only when the database has it, and the store's version counts. So every read
-/// begins with the store, and misses nothing that moves meanwhile.
+/// A resource is deleted from the store only when the file or the database has it, and the store's version counts. So
+/// every read begins with the store, and misses nothing that leaves it meanwhile.
 #[derive(Clone)]
 pub struct Shelf<R: Historic> {
     pub(super) shared: Arc<Shared>,
@@ -50,11 +50,16 @@ impl<R: Historic> Shelf<R> {
                 .take(limit)
                 .map(|(_, value, row)| (row.id, Some(value.clone())))
                 .collect::<Vec<_>>();
+            let filed = self.filed(&query, limit).await?;
             let mut whole = erasures.clone();
             whole.retain(|erasure| erasure.identity.is_none());
             let statement = sql::page::<R>(&query, &whole, limit);
             let archived = self.shared.request(&query.tenant, statement).await?;
-            let page: BTreeMap<_, _> = sql::decode(&archived).into_iter().chain(stored).collect();
+            let page = sql::decode(&archived)
+                .into_iter()
+                .chain(filed)
+                .chain(stored);
+            let page = BTreeMap::from_iter(page);
             let is_last = page.len() < limit;
             for (id, value) in page.into_iter().rev().take(limit) {
                 let value = value.and_then(|value| masked(&id, value, &erasures));
@@ -91,6 +96,7 @@ impl<R: Historic> Shelf<R> {
             .map(|(id, _)| id.clone())
             .collect();
         self.delete_stored(&ids).await?;
+        self.expire_filed(retention, now_ms).await?;
         loop {
             let statement = sql::expired::<R>(retention, now_ms, Vec::new(), DELETED_ROWS);
             let rows = self.shared.scan(statement).await?;
@@ -216,9 +222,12 @@ impl<R: Historic<Id = String>> Shelf<R> {
                 below: format!("{id}\u{1}"),
                 ..Query::default()
             };
-            let rows: Vec<Row> =
-                (self.shared.request(tenant, sql::page::<R>(&query, &[], 1))).await?;
-            found = sql::decode(&rows).pop().and_then(|(_, value)| value);
+            let mut rows = self.filed(&query, 1).await?;
+            if rows.is_empty() {
+                let statement = sql::page::<R>(&query, &[], 1);
+                rows = sql::decode(&self.shared.request(tenant, statement).await?);
+            }
+            found = rows.pop().and_then(|(_, value)| value);
         }
         let is_own = |value: &Arc<R>| ["", &value.columns(&id.to_owned()).tenant].contains(&tenant);
         Ok(found

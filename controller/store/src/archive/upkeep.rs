@@ -1,19 +1,19 @@
 //! The steps that the leader takes for each kind of history. Each is short, and can be repeated after any failure.
 
-use std::{
-    collections::{BTreeMap, BinaryHeap, VecDeque},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use futures_util::{FutureExt, future::BoxFuture};
 
 use super::{
-    Erasure, Historic, Pool, Query, Shelf, Stage,
+    Erasure, Historic, Pool, Query, Setting, Shelf, Stage, Trimmed,
     row::{OUTBOX, scope_label},
     shelf::matching,
     sql::{self, Changes},
 };
-use crate::{BULK, Error, Id, Transaction, resource::encode_as};
+use crate::{
+    BULK, Error, Id, Revision, Transaction,
+    resource::{decode_up_to, encode_as},
+};
 
 /// A finished resource stays in the store this long, in ms: the next one of its room may depend on it.
 const MIN_AGE_MS: u64 = 10_000;
@@ -40,13 +40,19 @@ pub(super) trait Upkeep: Send + Sync {
     fn pools(&self) -> Result<Vec<(Pool, usize)>, Error>;
     /// Moves finished resources to the database. Returns whether there may be more.
     fn move_out(&self, now_ms: u64) -> BoxFuture<'_, Result<bool, Error>>;
+    /// The same for those in the leader's file.
+    fn import(&self) -> BoxFuture<'_, Result<bool, Error>>;
     /// Moves resources from the database to the store. Returns whether there may be more.
     fn move_back(&self) -> BoxFuture<'_, Result<bool, Error>>;
     /// Fails if the store could not hold what the database has.
     fn check_fit(&self) -> BoxFuture<'_, Result<(), Error>>;
-    /// Deletes what exceeds the pools, and returns the number of resources for each.
-    fn trim(&self, has_database: bool) -> BoxFuture<'_, Result<Vec<(Pool, usize)>, Error>>;
-    /// Applies an erasure to the store.
+    /// Moves what exceeds the pools to the file, or deletes it.
+    fn trim<'a>(
+        &'a self,
+        setting: Option<&'a Setting>,
+        trimmed: &'a mut Trimmed,
+    ) -> BoxFuture<'a, Result<(), Error>>;
+    /// Applies an erasure to the store and the file.
     fn erase_stored<'a>(&'a self, erasure: &'a Erasure) -> BoxFuture<'a, Result<(), Error>>;
     /// Applies it to the database's rows below an ID. Returns where to continue, if there may be more.
     fn erase_archived<'a>(
@@ -109,25 +115,35 @@ impl<R: Historic> Upkeep for Shelf<R> {
                     }
                 }
             }
+            let superseded = (changes.put.keys()).map(|id| (R::KIND.to_owned(), id.clone()));
+            let superseded = Vec::from_iter(superseded);
             self.shared.write(changes.statements::<R>()).await?;
             {
                 let mut copied = self.shared.copied.lock();
                 copied.retain(|key| leader.needs(key));
                 copied.extend(kept);
             }
-            for moved in moved.chunks(2 * BULK) {
-                // One that has changed meanwhile is moved again.
-                let plan = |tx: &mut Transaction| {
-                    for (id, revision) in moved {
-                        if self.scan(tx)?.revision(id)? == *revision {
-                            self.delete(tx, id)?;
-                        }
-                    }
-                    Ok::<_, Error>(())
-                };
-                leader.transact(plan).await?;
-            }
+            // The file may have earlier versions.
+            self.shared.file.write(superseded, Vec::new()).await?;
+            self.delete_unchanged(&moved).await?;
             Ok(moved.len() >= MOVED_ROWS || bytes >= MOVED_BYTES)
+        }
+        .boxed()
+    }
+
+    fn import(&self) -> BoxFuture<'_, Result<bool, Error>> {
+        async move {
+            let (file, all) = (&self.shared.file, Query::default());
+            let (mut changes, mut moved) = (Changes::default(), Vec::new());
+            for row in file.select(R::KIND, &all, MOVED_ROWS, |_| true).await? {
+                let decoded = R::id(&row.key).zip(decode_up_to::<R>(R::VERSION, &row.value));
+                let (id, value) = decoded.ok_or(Error::Unreadable(row.key))?;
+                changes.put(&id, &value);
+                moved.push((row.kind, row.columns.id));
+            }
+            let has_moved = !moved.is_empty();
+            self.shared.write(changes.statements::<R>()).await?;
+            file.write(moved, Vec::new()).await.map(|()| has_moved)
         }
         .boxed()
     }
@@ -171,31 +187,35 @@ impl<R: Historic> Upkeep for Shelf<R> {
         .boxed()
     }
 
-    fn trim(&self, has_database: bool) -> BoxFuture<'_, Result<Vec<(Pool, usize)>, Error>> {
+    fn trim<'a>(
+        &'a self,
+        setting: Option<&'a Setting>,
+        trimmed: &'a mut Trimmed,
+    ) -> BoxFuture<'a, Result<(), Error>> {
         async move {
-            let (mut counts, mut ids) = (Vec::new(), Vec::new());
-            for (at, (pool, used)) in self.pools()?.into_iter().enumerate() {
-                let limit = if has_database {
-                    pool.outbox
-                } else {
-                    pool.limit
-                };
-                let table = self.view()?;
-                let own = table
-                    .find(OUTBOX)
-                    .filter(|(_, value)| value.weight().0 == at);
-                let dropped = excess(own, used.saturating_sub(limit));
-                counts.push((pool, dropped.len()));
-                ids.extend(dropped);
+            for (at, pool) in R::POOLS.iter().enumerate() {
+                let mut limit = setting.map_or(pool.limit, |_| pool.outbox);
+                // A controller may lie outside the countries that the operator has stated for attendance.
+                if !R::HAS_IDENTITIES || setting.is_none_or(|it| it.countries.is_empty()) {
+                    match self.move_to_file(&self.excess(at, limit)?).await {
+                        Ok(()) => continue,
+                        Err(Error::Database(why)) => trimmed.failure = Some(why),
+                        Err(why) => return Err(why),
+                    }
+                    limit *= 2;
+                }
+                let dropped = self.excess(at, limit)?;
+                self.delete_stored(&dropped).await?;
+                trimmed.dropped.push((*pool, dropped.len()));
             }
-            if !has_database && R::POOLS.is_empty() {
-                let table = self.view()?;
-                let gone = table
-                    .find(OUTBOX)
-                    .filter(|(_, value)| value.stage() == Stage::Gone);
-                ids.extend(gone.map(|(id, _)| id.clone()));
+            if setting.is_none() && R::POOLS.is_empty() {
+                let gone: Vec<_> = (self.view()?.find(OUTBOX))
+                    .filter(|(_, value)| value.stage() == Stage::Gone)
+                    .map(|(id, _)| id.clone())
+                    .collect();
+                self.delete_stored(&gone).await?;
             }
-            self.delete_stored(&ids).await.map(|()| counts)
+            Ok(())
         }
         .boxed()
     }
@@ -222,7 +242,7 @@ impl<R: Historic> Upkeep for Shelf<R> {
                 };
                 self.shared.leader.transact(plan).await?;
             }
-            Ok(())
+            self.erase_filed(erasure).await
         }
         .boxed()
     }
@@ -274,6 +294,25 @@ impl<R: Historic> Upkeep for Shelf<R> {
 }
 
 impl<R: Historic> Shelf<R> {
+    /// Deletes resources from the store that have been copied at these revisions. One that has changed is moved again.
+    pub(super) async fn delete_unchanged(
+        &self,
+        copied: &[(R::Id, Option<Revision>)],
+    ) -> Result<(), Error> {
+        for copied in copied.chunks(2 * BULK) {
+            let plan = |tx: &mut Transaction| {
+                for (id, revision) in copied {
+                    if self.scan(tx)?.revision(id)? == *revision {
+                        self.delete(tx, id)?;
+                    }
+                }
+                Ok::<_, Error>(())
+            };
+            self.shared.leader.transact(plan).await?;
+        }
+        Ok(())
+    }
+
     /// Puts archived resources into the store, unless it has a version of them.
     async fn put_absent(&self, resources: &[(R::Id, Arc<R>)]) -> Result<(), Error> {
         for resources in transactions(resources) {
@@ -303,32 +342,4 @@ fn transactions<R: Historic>(all: &[(R::Id, Arc<R>)]) -> std::slice::Chunks<'_, 
         .map(|(_, value)| encode_as(0, &**value).len())
         .max();
     all.chunks((PUT_BYTES / longest.unwrap_or(1)).clamp(1, 2 * BULK))
-}
-
-/// The resources to delete so that their pool shrinks by `surplus`: always the oldest of the heaviest tenant and label.
-fn excess<'a, R: Historic>(
-    resources: impl Iterator<Item = (&'a R::Id, &'a Arc<R>)>,
-    mut surplus: usize,
-) -> Vec<R::Id> {
-    let mut groups = BTreeMap::<_, VecDeque<_>>::new();
-    for (id, value) in resources.take_while(|_| surplus > 0) {
-        let row = value.columns(id);
-        let group = groups.entry((row.tenant, row.label)).or_default();
-        group.push_back((id, value.weight().1));
-    }
-    let mut groups = Vec::from_iter(groups.into_values());
-    let weights = groups
-        .iter()
-        .map(|group| group.iter().map(|(_, weight)| weight).sum());
-    let mut heaviest: BinaryHeap<(usize, usize)> = weights.zip(0..).collect();
-    let mut ids = Vec::new();
-    while surplus > 0
-        && let Some((total, at)) = heaviest.pop()
-        && let Some((id, weight)) = groups[at].pop_front()
-    {
-        ids.push(id.clone());
-        surplus = surplus.saturating_sub(weight);
-        heaviest.push((total - weight, at));
-    }
-    ids
 }

@@ -1,147 +1,14 @@
 //! The archive over a real store and a real PostgreSQL, with the time as an argument.
 
-use futures_util::FutureExt;
 use longspan_tests::{eventually, postgres::Postgres};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use tempfile::TempDir;
-use tokio::task::JoinSet;
 
-use crate::archive::*;
 use crate::{
-    ELECTION, Store,
-    audit::{self, Number},
-    embedded::Embedded,
-    tests::{author, put},
+    archive::{world::*, *},
+    audit::Number,
 };
 
-/// Long after everything in these tests.
-const LATER_MS: u64 = 1 << 42;
-
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-struct Lesson {
-    tenant: String,
-    room: String,
-    at_ms: u64,
-    expires_ms: Option<u64>,
-    people: Vec<String>,
-    is_live: bool,
-    is_gone: bool,
-}
-
-impl Lesson {
-    fn new(tenant: &str, room: &str, at_ms: u64) -> Lesson {
-        Lesson {
-            tenant: tenant.into(),
-            room: room.into(),
-            at_ms,
-            people: vec!["ann".into(), "\"李\"".into()],
-            ..Lesson::default()
-        }
-    }
-
-    fn id(&self) -> String {
-        time_id("l-", self.at_ms) + &self.tenant
-    }
-}
-
-impl Resource for Lesson {
-    const KIND: &str = "lesson";
-    const KEYS: &[&str] = &["lessons/{}"];
-    type Id = String;
-
-    fn indexes(&self, id: &String) -> Vec<String> {
-        self.labels(id)
-    }
-}
-
-impl Historic for Lesson {
-    const POOLS: &[Pool] = &[Pool {
-        name: "lessons",
-        limit: 50,
-        outbox: 60,
-        counts_bytes: false,
-    }];
-    const IS_OWNED: bool = true;
-    const HAS_IDENTITIES: bool = true;
-
-    fn columns(&self, id: &String) -> Columns {
-        Columns {
-            id: id.clone(),
-            tenant: self.tenant.clone(),
-            room: self.room.clone(),
-            from_ms: self.at_ms,
-            to_ms: self.at_ms + 5,
-            expires_ms: self.expires_ms,
-            bytes: self.at_ms,
-            ..Columns::default()
-        }
-    }
-
-    fn stage(&self) -> Stage {
-        match (self.is_live, self.is_gone) {
-            (true, _) => Stage::Live,
-            (_, true) => Stage::Gone,
-            _ => Stage::Finished,
-        }
-    }
-
-    fn erased(mut self, erasure: &Erasure) -> Option<Lesson> {
-        let erased = erasure.identity.as_ref()?;
-        self.people.retain(|person| person != erased);
-        Some(self)
-    }
-}
-
-/// One term.
-struct World {
-    store: Arc<dyn Store>,
-    leader: Leader,
-    archive: Archive,
-    lessons: Shelf<Lesson>,
-    mover: Mover,
-    _running: JoinSet<()>,
-    _data: Option<TempDir>,
-}
-
-fn connect(setting: &Setting) -> Database {
-    Database::new(&setting.sealed_url, &setting.backbone, None).unwrap()
-}
-
 impl World {
-    async fn new() -> World {
-        let data = tempfile::tempdir().unwrap();
-        let store = Embedded::open(&data.path().join("store")).await.unwrap();
-        World {
-            _data: Some(data),
-            ..World::on(Arc::new(store)).await
-        }
-    }
-
-    async fn on(store: Arc<dyn Store>) -> World {
-        let leader = Leader::new(store.clone(), |_| {});
-        let election = put(&*store, ELECTION, "{}").await;
-        leader.elected(election, audit::last_number(&*store).await.unwrap());
-        let archive = Archive::new(&leader, |setting| {
-            async move { Ok(connect(&setting)) }.boxed()
-        });
-        let (lessons, mut running, own) = (archive.shelf(), JoinSet::new(), leader.clone());
-        running.spawn(async move { own.run().await });
-        leader.limits().await.unwrap();
-        World {
-            mover: Mover::new(archive.clone(), author()),
-            store,
-            leader,
-            archive,
-            lessons,
-            _running: running,
-            _data: None,
-        }
-    }
-
-    async fn change(&self, plan: impl FnMut(&mut Transaction) -> Result<(), Error>) {
-        self.leader.transact(plan).await.unwrap();
-    }
-
     async fn set(&self, postgres: &Postgres, is_returning: bool) {
         let setting = Setting {
             sealed_url: postgres.url(),
@@ -157,77 +24,6 @@ impl World {
         database.claim().await.unwrap();
         self.change(|tx| self.archive.setting().put(tx, &(), &setting))
             .await;
-    }
-
-    async fn save(&self, lessons: &[Lesson]) {
-        for lessons in lessons.chunks(90) {
-            let save = |tx: &mut _| {
-                lessons
-                    .iter()
-                    .try_for_each(|lesson| self.lessons.save(tx, &lesson.id(), lesson))
-            };
-            self.change(save).await;
-        }
-    }
-
-    async fn erase(&self, room: Option<&str>, identity: Option<&str>, before_ms: u64) {
-        let erasure = Erasure {
-            tenant: "a".parse().unwrap(),
-            room: room.map(|room| room.parse().unwrap()),
-            identity: identity.map(str::to_owned),
-            before_ms,
-            is_final: false,
-        };
-        self.change(|tx| self.archive.erase(tx, &format!("{before_ms}"), &erasure))
-            .await;
-    }
-
-    async fn settle(&mut self) {
-        while self.mover.round(LATER_MS).await.unwrap() {}
-    }
-
-    /// All pages, the oldest first.
-    async fn listed(&self, mut query: Query, limit: usize) -> Vec<Lesson> {
-        let mut all = Vec::new();
-        loop {
-            let page = self
-                .lessons
-                .list(query.clone(), limit, |lesson| !lesson.is_gone)
-                .await
-                .unwrap();
-            all.extend(page.iter().map(|(_, lesson)| Lesson::clone(lesson)));
-            match page.get(limit - 1) {
-                Some((last, _)) => query = query.below(Some(last)),
-                None => return all.into_iter().rev().collect(),
-            }
-        }
-    }
-
-    async fn all(&self) -> Vec<Lesson> {
-        self.listed(Query::default(), 1_000).await
-    }
-
-    fn stored(&self) -> usize {
-        self.lessons.view().unwrap().count(None)
-    }
-
-    async fn audit(&self, kind: &str, name: &str, action: &str, count: usize) {
-        for records in vec![(); count].chunks(90) {
-            let add = |tx: &mut Transaction| {
-                records
-                    .iter()
-                    .for_each(|()| tx.audit(&author(), kind, name, action));
-                Ok(())
-            };
-            self.change(add).await;
-        }
-    }
-
-    async fn audited(&self, query: Query) -> Vec<AuditRecord> {
-        self.archive
-            .audit_records(query, None, 20_000)
-            .await
-            .unwrap()
     }
 }
 
@@ -376,7 +172,7 @@ async fn changes_and_erasures_wait_for_the_database_and_are_hidden_at_once() {
         Ok(None)
     );
     // The next leader continues.
-    let mut world = World::on(world.store.clone()).await;
+    let mut world = world.then("two").await;
     world.settle().await;
     assert_eq!(world.archive.erasures().view().unwrap().count(None), 0);
     assert_eq!((world.all().await, world.stored()), (kept.clone(), 0));
@@ -404,7 +200,7 @@ async fn only_the_leader_writes_and_only_to_its_own_history() {
     let (postgres, mut old) = (Postgres::start(None).await, World::new().await);
     old.set(&postgres, false).await;
     old.save(&[Lesson::new("a", "x", 1)]).await;
-    let mut new = World::on(old.store.clone()).await;
+    let mut new = old.then("two").await;
     assert_eq!(old.mover.round(LATER_MS).await, Err(Error::Deposed));
     assert_eq!(rows(&postgres, "true"), 0);
     for (damage, why) in [
@@ -440,7 +236,7 @@ async fn a_restored_database_is_reported_and_brings_back_no_removed_tenant() {
     let lost = |world: &World| world.archive.mark().view().unwrap().get(&()).unwrap().lost;
     assert_eq!((rows(&postgres, "true"), lost(&world)), (1, None));
 
-    let mut world = World::on(world.store.clone()).await;
+    let mut world = world.then("two").await;
     world.settle().await;
     postgres.query(
         "TRUNCATE longspan_history, longspan_meta;
@@ -479,54 +275,20 @@ async fn history_returns_to_the_store_if_it_fits() {
     );
 }
 
-// greedy: history
 #[tokio::test(flavor = "multi_thread")]
-async fn at_the_limit_the_largest_tenant_loses_its_oldest_history() {
-    let world = World::new().await;
-    let modest = Vec::from_iter((1..=10).map(|at_ms| Lesson::new("a", "x", at_ms)));
-    let greedy = Vec::from_iter((11..=200).map(|at_ms| Lesson::new("b", "x", at_ms)));
-    world.save(&[&modest[..], &greedy].concat()).await;
-    assert!(
-        world
-            .archive
-            .trim()
-            .await
-            .unwrap()
-            .contains(&(Lesson::POOLS[0], 150))
-    );
-    assert_eq!(world.all().await, [&modest[..], &greedy[150..]].concat());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn routine_actions_displace_neither_security_records_nor_another_tenants() {
-    let world = World::new().await;
-    world.audit("API token", "backend", "revoked", 1).await;
-    world.audit("room", "a/math", "erased", 1).await;
-    world.audit("room", "b/art", "created", 1).await;
-    world
-        .audit("room", "a/math", "created", audit::ROUTINE.limit + 5)
-        .await;
-    world.audited(Query::default()).await;
+async fn a_database_imports_the_file() {
+    let (postgres, mut world) = (Postgres::start(None).await, World::new().await);
+    let all = Vec::from_iter((1..=1_200).map(|at_ms| Lesson::new("a", "x", at_ms)));
+    world.save(&all).await;
     world.archive.trim().await.unwrap();
-    let records = world.audited(Query::default()).await;
-    let oldest = records.iter().rev().take(4);
-    let oldest = oldest.map(|record| {
-        (
-            record.seq.unwrap(),
-            record.action.as_deref().unwrap(),
-            record.tenant.as_deref(),
-        )
-    });
-    assert_eq!(
-        Vec::from_iter(oldest),
-        [
-            (1, "api_token.revoked", None),
-            (2, "room.erased", Some("a")),
-            (3, "room.created", Some("b")),
-            (10, "room.created", Some("a")),
-        ]
-    );
-    assert_eq!(records.len(), audit::ROUTINE.limit + 2);
+    world.erase(None, Some("ann"), 5_000).await;
+    let expected = world.all().await;
+    world.set(&postgres, false).await;
+    world.settle().await;
+    assert_eq!(rows(&postgres, "kind = 'lesson'"), all.len());
+    assert_eq!(rows(&postgres, "value LIKE '%ann%'"), 0);
+    assert_eq!((world.all().await, world.file().bytes()), (expected, None));
+    assert!(world.store.all::<Part>().await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
