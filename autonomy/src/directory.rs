@@ -22,7 +22,7 @@ pub struct Directory {
     pub tenant_edges: BTreeMap<NodeId, control::TenantEdge>,
     /// The backbone's version, for [`Version::from_wire`](longspan_proto::version::Version::from_wire).
     pub backbone_version: u32,
-    /// It lacks some edges of a large backbone.
+    /// It lacks some edges: those that are down, or distant ones of a large backbone.
     pub is_subset: bool,
 }
 

@@ -103,12 +103,12 @@ impl Edge {
         }
     }
 
-    /// Sends a new action to all domestic registries, because any of them may become the room's.
+    /// Sends a new action to all registries that may have it. Any of them can become the room's: a foreign one does for an edge
+    /// whose own country has no relay left.
     pub fn acted(&mut self, cx: &mut Context, name: RoomName, action: &RoomAction) {
-        let (terms, room) = (self.terms(&name), self.rooms.get(&name));
+        let (terms, is_known) = (self.terms(&name), self.watched.get(&name).is_some());
         for registry in &self.reached {
-            let is_chosen = room.is_some_and(|room| room.registries.contains_key(registry));
-            if cx.is_domestic(registry) || (is_chosen && is_allowed(cx, &terms, registry)) {
+            if cx.is_domestic(registry) || (is_known && is_allowed(cx, &terms, registry)) {
                 cx.outputs
                     .push_back(send(registry, Message::Action(action.clone())));
             }

@@ -102,7 +102,15 @@ impl DeliveryMut<'_> {
                 entries[at] = entries[at].with(|it| apply_override(it, set, unix_ms));
             }
         }
+        let mut known = self.nodes.membership().known();
+        let lacks_edges = known.any(|(id, it)| {
+            it.info.role == Role::Edge
+                && self.nodes.get(id).is_none()
+                && self.nodes.is_away(self.cx, it)
+        });
         let rest = control::Directory {
+            // A store that has lost changes may not know all edges.
+            is_subset: lacks_edges || self.store.store_state().is_unaccepted,
             revoked: self.nodes.membership().to_control(),
             controllers: self.nodes.membership().controllers(unix_ms),
             ticket_keys: self.delivery.ticket_keys(),
