@@ -150,7 +150,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 render(page)
             };
             let once = async || {
-                printable::show_whole(context.format, api.get(&path).await?, &["missing"], &render)
+                printable::show_whole(context.format, api.get(&path).await?, &["missing"], render)
             };
             watch.repeat(once).await
         }

@@ -11,6 +11,9 @@ use longspan_command::{
     output::{self, counted},
 };
 
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
 use super::{
     dry_run,
     overrides::{Intent, Scope, Ttl, change},
@@ -19,6 +22,8 @@ use super::{
 
 /// An edge closes the remaining connections at the deadline. It reports that within this time.
 const CLOSE_TIME: Duration = Duration::from_secs(10);
+/// How often `--retire` asks for what is left.
+const COPY_CHECK: Duration = Duration::from_secs(1);
 
 /// Drain a node or a region so that it can be stopped without interrupting streams
 ///
@@ -38,12 +43,52 @@ pub struct Drain {
     /// Return without waiting for the drain to finish
     #[arg(long, conflicts_with = "dry_run")]
     detach: bool,
+    /// Also wait, for up to the deadline again, until other edges have all its recordings and slides, so that it can be removed
+    #[arg(long, conflicts_with_all = ["dry_run", "detach", "ttl"])]
+    retire: bool,
     /// Drain even if that stops running classes, or no other edge can take an edge's members
     #[arg(long)]
     force: bool,
 }
 
 pub async fn run(drain: Drain, context: &Context) -> Outcome {
+    let (id, region) = (drain.scope.id.clone(), drain.scope.region.clone());
+    let (retires, deadline) = (drain.retire, drain.deadline);
+    empty(drain, context).await?;
+    if !retires {
+        return Ok(());
+    }
+    let api = context.api()?;
+    let mut nodes: Vec<Node> = output::decode(&api.get("/nodes").await?)?;
+    nodes.retain(|Node { info, .. }| {
+        id.as_deref() == Some(info.id.as_str())
+            || region.as_ref().is_some_and(|it| info.region == *it)
+    });
+    let began = Instant::now();
+    for edge in nodes.iter().filter(|it| it.info.role == Role::Edge) {
+        let edge = &edge.info.id;
+        for kind in ["recording", "deck"] {
+            let path = format!("/{kind}s?only_on={edge}&limit=1");
+            let is_left = |list: Value| list.get("recordings").unwrap_or(&list).get(0).is_some();
+            while is_left(api.get(&path).await?) {
+                if began.elapsed() > deadline {
+                    return Err(Failure::failed(format!(
+                        "{edge} still has only copies (longspan {kind} ls --only-on {edge}); copying continues if another edge \
+                         within their residency has room, so repeat this command"
+                    )));
+                }
+                sleep(COPY_CHECK).await;
+            }
+        }
+    }
+    let names = output::join(nodes.iter().map(|it| &it.info.id), ", ");
+    eprintln!(
+        "longspan: other edges have all recordings and slides; stop {names}, and remove each with longspan node rm"
+    );
+    Ok(())
+}
+
+async fn empty(drain: Drain, context: &Context) -> Outcome {
     let (api, scope) = (context.api()?, &drain.scope);
     let path = scope.path("/drain");
     let preview = NodeRequest {

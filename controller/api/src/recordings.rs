@@ -71,6 +71,9 @@ pub struct Recording {
     pub is_verifying: bool,
     /// The edges that record it, or did.
     pub recorders: Vec<Recorder>,
+    /// The connected edges that have it in their directories. Absent if there are none, as with a bucket.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holders: Vec<String>,
     /// What is wrong now, or why it has failed.
     pub problems: Vec<String>,
     /// The edges of its class whose streams it may lack. Absent if there are none.

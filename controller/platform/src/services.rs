@@ -174,6 +174,7 @@ impl Services {
                 self.metering.run(),
                 self.recordings.apply_retention(),
                 self.recordings.publish_rules(),
+                self.recordings.keep_copies(),
                 self.decks.expire(),
                 self.remove_retired_stores(),
                 jobs.run(),

@@ -43,6 +43,7 @@ pub struct Health {
     /// What identifies the directory; empty if it has never been usable.
     pub id: String,
     pub has_recordings: bool,
+    pub free_bytes: u64,
     /// Why it cannot be used now.
     pub problem: Option<String>,
 }
@@ -56,7 +57,7 @@ impl Directory {
         let health = Health {
             has_recordings: seen.is_some(),
             id: seen.map(|(_, id)| id).unwrap_or_default(),
-            problem: None,
+            ..Health::default()
         };
         let directory = Directory {
             root,
@@ -238,8 +239,10 @@ fn open(root: &Path, mount_file: Option<&Path>) -> io::Result<Health> {
     let is_tenant = |entry: fs::DirEntry| {
         entry.file_name() != "lost+found" && entry.file_type().is_ok_and(|kind| kind.is_dir())
     };
+    let disk = rustix::fs::statvfs(root)?;
     Ok(Health {
         id,
+        free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
         has_recordings: entries.any(is_tenant),
         problem: None,
     })

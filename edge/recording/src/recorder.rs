@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
+use longspan_clock::unix_ms;
 use longspan_jobs::{Ffmpeg, Job};
 use longspan_messages::Messages;
 use longspan_proto::{
@@ -31,9 +32,12 @@ use crate::{
     decks::{Decks, delete_pages},
     directory::Directory,
     export::export,
+    filling::Filling,
     finish::finish,
+    holder,
+    remote::Remote,
     spool::{Spool, Spools, blocking},
-    storage::{StoreError, Stores},
+    storage::{Storage, StoreError, Stores},
     survey, transfer,
 };
 
@@ -176,10 +180,15 @@ impl Recorder {
     pub fn run(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let directory = async {
+                let mut filling = Filling::default();
                 while let Some(directory) = self.stores.directory() {
                     sleep(INTERVAL).await;
                     directory.check().await;
                     self.report_directory();
+                    let health = directory.health();
+                    let is_used = health.has_recordings && health.problem.is_none();
+                    let warning = is_used.then(|| filling.observe(unix_ms(), health.free_bytes));
+                    (self.streams.node).set_warning("recording disk", warning.flatten());
                 }
             };
             let wanted = |request: &Request| matches!(request, Request::Store(_));
@@ -195,6 +204,7 @@ impl Recorder {
                 self.follow_rooms().boxed(),
                 directory.boxed(),
                 surveys.boxed(),
+                holder::serve(&self.streams, &self.stores).boxed(),
                 self.decks.run().boxed()
             );
         })
@@ -247,6 +257,7 @@ impl Recorder {
         (self.streams.node).set_warning("recording directory", health.problem);
         self.streams.jobs.update_abilities(|own| {
             (own.directory, own.has_recordings) = (health.id, health.has_recordings);
+            own.directory_free_bytes = health.free_bytes;
         });
     }
 
@@ -260,7 +271,10 @@ impl Recorder {
         recording: StoredRecording,
         cache: Arc<Cache>,
     ) -> Result<Archive, StoreError> {
-        let storage = self.stores.open(&recording)?;
+        let storage = match recording.holders.is_empty() {
+            true => self.stores.open(&recording)?,
+            false => Storage::remote(Remote::new(self.streams.clone(), recording.clone())),
+        };
         let mut archive = Archive::new(recording, storage, cache);
         archive.decks = Some(self.decks());
         archive.stores_changes =
@@ -372,7 +386,8 @@ impl Recorder {
         };
         let from = self.archive(task.from.unwrap_or_default())?;
         let to = self.archive(task.to.unwrap_or_default())?;
-        if transfer::is_same_place(&from.storage, &to.storage).await? {
+        let is_mirror = !from.recording.holders.is_empty();
+        if !is_mirror && transfer::is_same_place(&from.storage, &to.storage).await? {
             job.set_error("the two stores are the same place".into());
             job.update(|it| it.is_done = true);
             return Ok(());
@@ -384,6 +399,7 @@ impl Recorder {
         }
         let _turn = self.reading_whole.acquire().await;
         match task.pages {
+            0 if is_mirror => transfer::mirror(&from, &to.storage).await,
             0 => transfer::copy(&from, &to.storage).await,
             pages => transfer::copy_pages(&from.storage, &to.storage, pages).await,
         }

@@ -1,10 +1,10 @@
-//! The objects of one recording, in a bucket or in the edge's directory.
+//! The objects of one recording, in a bucket, in the edge's directory, or in that of other edges.
 
 use std::{error::Error, io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use longspan_proto::control::{Bucket, StoredRecording};
+use longspan_proto::control::{Bucket, ObjectRequest, StoredRecording, object_request::Kind};
 use metrics::counter;
 use object_store::{
     Attribute, Attributes, GetOptions, ObjectStore, ObjectStoreExt, PutOptions,
@@ -15,7 +15,12 @@ use object_store::{
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::{directory::Directory, index::folder, s3};
+use crate::{
+    directory::Directory,
+    index::{folder, sha256},
+    remote::Remote,
+    s3,
+};
 
 /// Concurrent requests of one job or user.
 pub const CONCURRENCY: usize = 16;
@@ -58,6 +63,8 @@ struct Store {
 enum Backend {
     Bucket(AmazonS3),
     Directory(Directory),
+    /// It is only read.
+    Remote(Box<Remote>),
 }
 
 /// See the [module](self). Paths are relative to the recording.
@@ -85,7 +92,7 @@ impl Stores {
     pub fn directory(&self) -> Option<&Directory> {
         match &self.directory.as_ref()?.backend {
             Backend::Directory(directory) => Some(directory),
-            Backend::Bucket(_) => None,
+            _ => None,
         }
     }
 
@@ -132,6 +139,14 @@ pub fn content_type(path: &str) -> &'static str {
 }
 
 impl Storage {
+    /// A recording at other edges.
+    pub fn remote(remote: Remote) -> Storage {
+        Storage {
+            store: Store::new(Backend::Remote(remote.into())),
+            prefix: String::new(),
+        }
+    }
+
     /// A recording below this root.
     pub fn of(&self, recording: &StoredRecording) -> Storage {
         let names = [&recording.tenant, &recording.room, &recording.id].map(|name| folder(name));
@@ -181,6 +196,7 @@ impl Storage {
                 let put = directory.put(key.as_ref(), bytes).await;
                 put.map(|()| false).map_err(|why| failed("write", &why))
             }
+            Backend::Remote(_) => Err(read_only()),
         }
     }
 
@@ -205,6 +221,7 @@ impl Storage {
                 let bytes = directory.get(key.as_ref(), range).await.map(Bytes::from);
                 bytes.map_err(|why| file_error("read", path, why))
             }
+            Backend::Remote(remote) => ask(remote, Kind::Read, path, range).await,
         }
     }
 
@@ -219,6 +236,18 @@ impl Storage {
                 let size = directory.size(key.as_ref()).await;
                 size.map_err(|why| file_error("read", path, why))
             }
+            Backend::Remote(remote) => {
+                let size = remote_text(remote, Kind::Size, path).await?.parse::<u64>();
+                size.map_err(|why| failed("read", &why))
+            }
+        }
+    }
+
+    /// The SHA-256 hash of an object, in hex.
+    pub async fn hash(&self, path: &str) -> Result<String, StoreError> {
+        match &self.store.backend {
+            Backend::Remote(remote) => remote_text(remote, Kind::Hash, path).await,
+            _ => Ok(sha256(&self.get(path).await?)),
         }
     }
 
@@ -233,6 +262,10 @@ impl Storage {
                 let paths = objects.map_ok(|object| relative(object.location.as_ref()));
                 let paths = paths.try_collect().await;
                 return paths.map_err(|why| failed("list", &why));
+            }
+            Backend::Remote(remote) => {
+                let lines = remote_text(remote, Kind::List, folder).await?;
+                return Ok(lines.lines().map(str::to_owned).collect());
             }
             Backend::Directory(directory) => directory,
         };
@@ -281,6 +314,7 @@ impl Storage {
                 names.extend(children.filter_map(|(name, is_folder)| is_folder.then_some(name)));
                 names.retain(|name| name != "lost+found");
             }
+            Backend::Remote(_) => return Err(read_only()),
         }
         names.retain(|name| after.is_empty() || order(name) > order(after));
         names.sort_by_cached_key(|name| order(name));
@@ -301,6 +335,7 @@ impl Storage {
                     let deleted = directory.delete(key.as_ref()).await;
                     deleted.map_err(|why| file_error("delete", &path, why))
                 }
+                Backend::Remote(_) => Err(read_only()),
             }
         };
         let deletions = stream::iter(paths).map(delete);
@@ -310,6 +345,32 @@ impl Storage {
             .try_collect()
             .await
     }
+}
+
+async fn ask(
+    remote: &Remote,
+    kind: Kind,
+    path: &str,
+    range: Range<u64>,
+) -> Result<Bytes, StoreError> {
+    let request = ObjectRequest {
+        id: String::new(),
+        path: path.into(),
+        kind: kind.into(),
+        start: range.start,
+        end: range.end,
+    };
+    let reply = remote.ask(request).await.map_err(StoreError::Failed)?;
+    reply.ok_or_else(|| StoreError::Missing(path.into()))
+}
+
+async fn remote_text(remote: &Remote, kind: Kind, path: &str) -> Result<String, StoreError> {
+    let text = ask(remote, kind, path, 0..0).await?;
+    Ok(String::from_utf8_lossy(&text).into())
+}
+
+fn read_only() -> StoreError {
+    StoreError::Failed("another edge's directory is only read".into())
 }
 
 fn bucket_error(operation: &'static str, path: &str, error: object_store::Error) -> StoreError {

@@ -72,7 +72,27 @@ pub async fn is_same_place(from: &Storage, to: &Storage) -> Result<bool, StoreEr
 
 /// Copies a finished recording, and checks the size of each copy. Objects that are missing stay so. The manifest is last.
 pub async fn copy(from: &Archive, to: &Storage) -> Result<(), StoreError> {
-    let mut objects = objects(from).await?;
+    copy_objects(from, to, objects(from).await?, &BTreeSet::new()).await
+}
+
+/// The same to a directory that may have an earlier version of it. What the recording no longer has is deleted there.
+pub async fn mirror(from: &Archive, to: &Storage) -> Result<(), StoreError> {
+    let (objects, present) = (
+        objects(from).await?,
+        BTreeSet::from_iter(to.list("").await?),
+    );
+    let surplus = present.difference(&objects).cloned().collect();
+    copy_objects(from, to, objects, &present).await?;
+    to.delete(surplus).await
+}
+
+/// Those that are `present` are copied only if they differ.
+async fn copy_objects(
+    from: &Archive,
+    to: &Storage,
+    mut objects: BTreeSet<String>,
+    present: &BTreeSet<String>,
+) -> Result<(), StoreError> {
     if !objects.contains(INDEX) {
         return Err(StoreError::Missing(INDEX.into()));
     }
@@ -80,6 +100,11 @@ pub async fn copy(from: &Archive, to: &Storage) -> Result<(), StoreError> {
     objects.retain(|object| object != MANIFEST && !object.contains('#'));
     let copy = |object: String| async move {
         let _turn = to.upload_turn().await;
+        if present.contains(&object)
+            && found(from.storage.hash(&object).await)? == Some(to.hash(&object).await?)
+        {
+            return Ok(());
+        }
         let Some(bytes) = found(from.storage.get(&object).await)? else {
             return Ok(());
         };

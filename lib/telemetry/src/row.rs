@@ -188,7 +188,7 @@ pub struct Session {
     #[prost(string, tag = "21")]
     #[serde(skip_serializing_if = "is_zero")]
     pub role: String,
-    /// With the end `timeout`: for how long the client had been silent.
+    /// In its last row: for how long the client had been silent.
     #[prost(uint32, tag = "22")]
     #[serde(skip_serializing_if = "is_zero")]
     pub silent_ms: u32,

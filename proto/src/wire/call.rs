@@ -40,6 +40,8 @@ pub enum Verb {
     Register = 9,
     /// Asks another edge for a room's participants.
     Participants = 10,
+    /// Reads the objects of a recording or deck from the directory of another edge.
+    Object = 11,
 }
 
 /// The opening of a call.
@@ -129,6 +131,7 @@ impl Open {
                 8 => Verb::Slide,
                 9 => Verb::Register,
                 10 => Verb::Participants,
+                11 => Verb::Object,
                 value => return Err(Error::unknown("verb", value)),
             },
             path: r.names("path", MAX_PATH)?,
@@ -288,8 +291,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn openings_round_trip(names in vec("[a-z0-9-]{1,63}", 0..=MAX_PATH), verb in 0usize..10) {
-            let verb = [Verb::Publish, Verb::State, Verb::KeyFrame, Verb::RateHint, Verb::Trace, Verb::Move, Verb::Meeting, Verb::Slide, Verb::Register, Verb::Participants][verb];
+        fn openings_round_trip(names in vec("[a-z0-9-]{1,63}", 0..=MAX_PATH), verb in 0usize..11) {
+            let verb = [Verb::Publish, Verb::State, Verb::KeyFrame, Verb::RateHint, Verb::Trace, Verb::Move, Verb::Meeting, Verb::Slide, Verb::Register, Verb::Participants, Verb::Object][verb];
             let open = open(names.iter().map(|n| NodeId::new(n).unwrap()).collect(), verb);
             let mut out = BytesMut::new();
             open.encode(&mut out);

@@ -173,7 +173,7 @@ fn check_residency(shared: &Shared, open: &Open) -> Result<(), String> {
     let routes = shared.derived_routes.borrow().clone();
     let reads = matches!(
         open.verb,
-        Verb::State | Verb::Meeting | Verb::Slide | Verb::Participants
+        Verb::State | Verb::Meeting | Verb::Slide | Verb::Participants | Verb::Object
     );
     let crossed = open.crossed.iter().skip((!reads).into());
     let mut nodes = crossed.chain([&shared.config.node]);

@@ -115,11 +115,12 @@ pub(super) async fn open_stream(peer: &Peer, open: &Open) -> Result<(Sender, Rec
     Ok((send, Receiver::new(recv, peer.repair.clone(), 0)))
 }
 
-/// Calls come before video, except for the move of a room. Only members' messages are worth sending twice: other calls are short, or carry a whole room.
+/// Calls come before video, except for the move of a room and stored objects. Only members' messages are worth sending twice: other calls are short, or carry a whole room.
 pub(super) fn sender(stream: SendStream, peer: &Peer, open: &Open) -> Sender {
     let verb = open.verb;
     let priority = match verb {
         Verb::Move => 0,
+        Verb::Object => -1,
         Verb::State | Verb::Meeting | Verb::Slide | Verb::Register | Verb::Participants => {
             urgency(Priority::State, 0)
         }
@@ -127,6 +128,7 @@ pub(super) fn sender(stream: SendStream, peer: &Peer, open: &Open) -> Sender {
     };
     let _ = stream.set_priority(priority);
     let mut sender = Sender::new(stream, (verb == Verb::Publish).then(|| peer.repair.clone()));
-    sender.is_confined = Terms::read(&open.ticket).is_ok_and(|terms| terms.binds_all);
+    sender.is_confined =
+        verb == Verb::Object || Terms::read(&open.ticket).is_ok_and(|terms| terms.binds_all);
     sender
 }

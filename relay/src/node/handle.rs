@@ -214,18 +214,33 @@ impl Handle {
     pub fn call<'a>(
         &'a self,
         to: &'a NodeId,
+        open: Open,
+    ) -> BoxFuture<'a, Result<Call, CallError>> {
+        self.call_within(to, open, Vec::new())
+    }
+
+    /// The same for stored media, over the paths of the room's media and only through these countries, unless there are none.
+    pub fn call_within<'a>(
+        &'a self,
+        to: &'a NodeId,
         mut open: Open,
+        countries: Vec<[u8; 2]>,
     ) -> BoxFuture<'a, Result<Call, CallError>> {
         Box::pin(async move {
             let me = self.id();
             if to == me {
                 return self.shared.served.call_self(me, open).await;
             }
-            open.ticket = match self.shared.rooms.policy(&open.room) {
-                Some(tickets) => tickets.messages,
+            let policy = self.shared.rooms.policy(&open.room);
+            open.ticket = match &policy {
+                Some(tickets) => tickets.messages.clone(),
                 None => self.shared.rooms.ticket(&open.room, open.ticket),
             };
-            let terms = Terms::read(&open.ticket).unwrap_or_default();
+            let mut terms = Terms::read(&open.ticket).unwrap_or_default();
+            if !countries.is_empty() {
+                let media = policy.and_then(|it| Terms::read(&it.media).ok());
+                (terms.policy, terms.residency) = (media.map_or(0, |it| it.policy), countries);
+            }
             let paths = self
                 .shared
                 .derived_routes

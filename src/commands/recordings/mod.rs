@@ -243,7 +243,10 @@ fn list(page: Recordings) -> String {
 
 fn show(it: Recording) -> String {
     let time = |ms: Option<u64>, none: &str| ms.map_or(none.into(), output::utc_time);
-    let store = it.store.as_deref().unwrap_or("the recorders' directory");
+    let store = it.store.clone().unwrap_or_else(|| match &it.holders[..] {
+        [] => "the recorders' directory".into(),
+        edges => format!("the directory of {}", edges.join(" and of ")),
+    });
     let content = [
         output::counted(it.streams, "stream"),
         output::counted(it.gaps, "gap"),

@@ -59,7 +59,8 @@ export class Downloads {
   /** Each request has the edge convert more of the file. It is saved when it is ready. */
   private async convert(link: HTMLAnchorElement): Promise<void> {
     const status = link.nextElementSibling ?? link;
-    const detail = (link.dataset.detail ??= status.textContent ?? "");
+    link.dataset.detail ??= status.textContent ?? "";
+    const { detail } = link.dataset;
     status.setAttribute("role", "status");
     let [state, text] = ["converting", t("converting", "0 %")];
     while (state === "converting" && this.dialog.open && link.isConnected) {

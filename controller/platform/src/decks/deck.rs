@@ -3,7 +3,7 @@
 use longspan_api as api;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
-    control::{self, Bucket, StoredRecording},
+    control::{self, Bucket, DeleteDeck, Job, StoredRecording, Transfer, job::Task},
     ids::{NodeId, Room, RoomName, Tenant},
 };
 use longspan_store::{Limit, Resource};
@@ -14,7 +14,12 @@ use crate::{
         WORKING,
         placement::{Edge, Edges, Need},
     },
-    stores::moves::Move,
+    recordings::copying::Copied,
+    stores::{
+        copies::{Copies, Original},
+        moves::Move,
+        places::{Places, remote},
+    },
 };
 
 pub(super) const DAY_MS: u64 = 24 * 3_600_000;
@@ -45,6 +50,9 @@ pub struct Deck {
     pub deleted_ms: u64,
     /// The edge that deletes its pages.
     pub worker: Option<NodeId>,
+    /// The other directories that have it.
+    #[serde(default, skip_serializing_if = "Copies::is_empty")]
+    pub copies: Copies,
     /// Its second place, while it is being moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Box<Move>>,
@@ -74,7 +82,9 @@ impl Resource for Deck {
 
     fn indexes(&self, _: &String) -> Vec<String> {
         match self.deleted_ms {
-            0 if self.moving.is_some() => vec![self.name().to_string(), WORKING.into()],
+            0 if self.moving.is_some() || self.copies.has_work() => {
+                vec![self.name().to_string(), WORKING.into()]
+            }
             0 => vec![self.name().to_string()],
             _ => vec![WORKING.into()],
         }
@@ -103,9 +113,29 @@ impl Deck {
         self.pages > 0 && self.deleted_ms == 0
     }
 
-    /// Whether its pages are read from this directory.
-    pub fn is_in(&self, directory: Option<&String>) -> bool {
-        self.store.is_none() && directory == Some(&self.directory)
+    /// The directories that have its pages. None if it is in a bucket.
+    pub fn directories(&self) -> Vec<&str> {
+        match self.store {
+            Some(_) => Vec::new(),
+            None => self.copies.directories(&self.directory, 1),
+        }
+    }
+
+    pub fn copy_jobs(&self, edges: &Edges) -> Vec<(NodeId, Job)> {
+        let (place, pages) = (|| self.place(None), self.pages);
+        let write = |room: &RoomActivity, edge: &NodeId| {
+            Some(Task::Transfer(Transfer {
+                from: Some(remote(place(), &self.directories(), room, edges, edge)?),
+                to: Some(place()),
+                deletes: false,
+                pages,
+            }))
+        };
+        let delete = || {
+            let place = Some(place());
+            Task::DeleteDeck(DeleteDeck { place, pages })
+        };
+        self.copies.jobs(&self.id, write, delete)
     }
 
     pub fn expires_ms(&self) -> u64 {
@@ -134,11 +164,15 @@ impl Deck {
     /// The edges that read its store: those in its country if there are any, so that the pages travel over the backbone. `asking`
     /// is the first if it is one of them.
     pub fn holders(&self, room: &RoomActivity, edges: &Edges, asking: &NodeId) -> Vec<NodeId> {
-        let mut able = Vec::from_iter(
-            edges
-                .values()
-                .filter(|edge| edge.obstacle(self.need(room)).is_none()),
-        );
+        let (directories, need) = (self.directories(), self.need(room));
+        let mut able = Vec::from_iter(edges.values().filter(|edge| {
+            let own = directories
+                .iter()
+                .copied()
+                .find(|it| *it == edge.directory());
+            let directory = own.or(need.directory);
+            edge.obstacle(Need { directory, ..need }).is_none()
+        }));
         let is_near = |edge: &&Edge| edge.info.country == self.country;
         if self.store.is_some() && able.iter().any(is_near) {
             able.retain(is_near);
@@ -188,7 +222,30 @@ impl Deck {
             created_ms: self.created_ms,
             expires_ms: self.expires_ms(),
             is_moving: self.moving.is_some(),
-            problems: Vec::from_iter(self.problem(edges)),
+            problems: (self.problem(edges).into_iter())
+                .chain(self.copies.problems(&self.id, edges))
+                .collect(),
         }
+    }
+}
+
+impl Copied for Deck {
+    fn copies(&self) -> &Copies {
+        &self.copies
+    }
+
+    fn advance_copies(&mut self, room: &RoomActivity, places: &Places) {
+        let original = Original {
+            id: &self.id,
+            directory: &mut self.directory,
+            country: &mut self.country,
+            // Its pages never change.
+            version: u64::from(self.pages > 0),
+            bytes: self.bytes,
+            is_unwanted: self.store.is_some() || self.deleted_ms > 0,
+            is_busy: self.moving.as_ref().is_some_and(|it| it.worker.is_some()),
+            is_awaited: self.moving.is_some(),
+        };
+        self.copies.advance(original, room, places);
     }
 }

@@ -26,11 +26,11 @@ use crate::{
     Error,
     context::Context,
     jobs::{
-        Board, Feature, Round, WORKING, Work,
-        placement::{Edge, choose, explain},
+        Absent, Board, Feature, Round, WORKING, Work,
+        placement::{Edge, Edges, choose, explain},
     },
-    recordings::recording::Recording,
-    stores::{self, Stores, moves::GONE_MS},
+    recordings::{copying::Copied, recording::Recording},
+    stores::{self, Stores, moves::GONE_MS, places::Places},
     tenants::Tenants,
 };
 
@@ -97,13 +97,23 @@ impl Decks {
             Some(edge) => self.stores.own_directory(edge).await?,
             None => None,
         };
+        let absent = self.cx.backbone.inspect(Absent::of).await?;
+        let edges = self.board.edges(Edges::clone);
+        let places = Places::new(&edges, std::iter::empty(), &absent, 0);
         let all = self.all.read().await?;
         let found = match room {
             Some(room) => all.find(&room.to_string()),
             None => all.of_tenant(tenant),
         };
+        let is_only_on = |deck: &Deck, edge| {
+            let all = deck.directories();
+            directory
+                .as_ref()
+                .is_some_and(|it| all.contains(&it.as_str()))
+                && !places.has_other(&all, edge)
+        };
         let is_wanted =
-            |deck: &Deck| deck.is_listed() && (only_on.is_none() || deck.is_in(directory.as_ref()));
+            |deck: &Deck| deck.is_listed() && only_on.is_none_or(|edge| is_only_on(deck, edge));
         let listed = Vec::from_iter(
             found
                 .map(|(_, deck)| deck)
@@ -316,6 +326,7 @@ impl Decks {
             used_ms: 0,
             deleted_ms: 0,
             worker: None,
+            copies: Default::default(),
             moving: None,
             move_failure: None,
             is_purged: false,
@@ -392,6 +403,8 @@ impl Decks {
         author: &Author,
     ) -> Result<Deck, Error> {
         let (id, max_bytes) = (&written.id, self.room_left(&room.tenant).await?);
+        let activity = self.cx.backbone.activity(room).await?;
+        let absent = self.cx.backbone.inspect(Absent::of).await?;
         let finished = self.cx.change(|tx| {
             let deck = self
                 .all
@@ -408,6 +421,7 @@ impl Decks {
                 ));
             }
             (deck.pages, deck.bytes) = (written.pages, written.bytes);
+            (self.stores).places(&absent, |places| deck.advance_copies(&activity, places))?;
             tx.audit(author, Deck::KIND, format!("{id} of {room}"), "added");
             self.save(tx, &deck).map(|()| deck)
         });
@@ -495,9 +509,11 @@ impl Feature for Decks {
         Ok(self.stores.buckets.view()?.count(None) > 0)
     }
 
-    fn advance(&self, deck: &mut Deck, room: &RoomActivity, _: &Round) -> Result<bool, Error> {
-        self.board
-            .edges(|edges| deck.advance_move(room, edges, unix_ms()));
+    fn advance(&self, deck: &mut Deck, room: &RoomActivity, round: &Round) -> Result<bool, Error> {
+        self.stores.places(&round.absent, |places| {
+            deck.advance_move(room, places.edges, places.now_ms);
+            deck.advance_copies(room, places);
+        })?;
         if deck.deleted_ms == 0 {
             return Ok(false);
         }
@@ -519,7 +535,9 @@ impl Feature for Decks {
             let worker = deck.worker.as_ref().and_then(|edge| edges.get(edge));
             let worker = worker.filter(|edge| !edge.is_lost);
             let status = worker.and_then(|edge| edge.status(&deck.id));
-            deck.is_purged = (status.is_some_and(|status| status.is_done) && deck.moving.is_none())
+            deck.is_purged = (status.is_some_and(|status| status.is_done)
+                && deck.moving.is_none()
+                && deck.copies.is_empty())
                 || unix_ms() > deck.deleted_ms + GONE_MS;
             if worker.is_none() && !is_needed {
                 deck.worker =
@@ -559,7 +577,9 @@ impl Feature for Decks {
             let task = Some(Task::DeleteDeck(DeleteDeck { place, pages }));
             (edge, Job { id, task })
         });
-        Ok(job.into_iter().chain(transfer).collect())
+        drop(all);
+        let copies = self.board.edges(|edges| deck.copy_jobs(edges));
+        Ok(job.into_iter().chain(transfer).chain(copies).collect())
     }
 
     fn report(&self, _: &[(Arc<Deck>, Option<RoomActivity>)]) {}

@@ -14,7 +14,7 @@ use crate::{
     Error,
     jobs::{
         Feature,
-        placement::{Edges, choose},
+        placement::{Edge, Edges, choose},
     },
     stores::moves::{GONE_MS, Move, OVERLAP_MS, Worker},
 };
@@ -116,8 +116,10 @@ impl Deck {
                 .values()
                 .any(|edge| edge.is_present() && edge.directory() == self.directory)
         };
+        let is_holder =
+            |edge: &Edge| edge.is_present() && self.directories().contains(&edge.directory());
         let why = match &self.moving {
-            None if self.store.is_none() && !has_directory() => {
+            None if self.store.is_none() && !edges.values().any(is_holder) => {
                 return Some("it cannot be shown: no connected edge has its directory".into());
             }
             None => self.move_failure.as_deref()?,

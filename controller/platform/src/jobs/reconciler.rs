@@ -8,10 +8,12 @@ use std::{
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use longspan_api::RoomEvent;
+use longspan_clock::unix_ms;
 use longspan_core::state::{State, jobs::RoomActivity, query};
 use longspan_proto::{
     control::Job,
     ids::{NodeId, RoomName},
+    version,
 };
 use longspan_store::{Collection, Resource, Transaction};
 use tokio::time::{Instant, sleep, timeout};
@@ -32,6 +34,8 @@ const ROUND: Duration = Duration::from_millis(200);
 const IDLE_ROUND: Duration = Duration::from_secs(1);
 /// How long edges may take to find a new leader, like the state's grace period. Their jobs continue meanwhile.
 pub const NEW_LEADER: Duration = Duration::from_secs(10);
+/// What an edge has is copied elsewhere when that has been down for this long, in ms.
+const OVERDUE_MS: u64 = 24 * 3_600_000;
 /// Concurrent steps.
 const WRITES: usize = 32;
 
@@ -86,6 +90,12 @@ pub struct Absent {
     pub down: BTreeSet<NodeId>,
     /// See [`query::handed_over`].
     pub handed_over: BTreeSet<String>,
+    /// Those that have been down for a day.
+    pub overdue: BTreeSet<NodeId>,
+    /// See [`query::drained_edges`].
+    pub drained: BTreeSet<NodeId>,
+    /// None of the previous release can return.
+    pub is_upgraded: bool,
 }
 
 impl Absent {
@@ -94,6 +104,9 @@ impl Absent {
         Absent {
             down: query::down_edges(state),
             handed_over: query::handed_over(state),
+            overdue: query::edges_down_before(state, unix_ms().saturating_sub(OVERDUE_MS)),
+            drained: query::drained_edges(state),
+            is_upgraded: query::backbone_version(state) >= version::CURRENT,
         }
     }
 }

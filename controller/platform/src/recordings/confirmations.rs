@@ -23,7 +23,9 @@ impl Recording {
             now_ms,
             room,
             edges,
-            absent: Absent { down, handed_over },
+            absent: Absent {
+                down, handed_over, ..
+            },
             ..
         } = *facts;
         let (it, job) = (&self.progress, self.confirmation_id());

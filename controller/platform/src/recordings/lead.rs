@@ -14,14 +14,16 @@ use longspan_store::{Author, Collection, Transaction};
 use metrics::{counter, gauge};
 
 use super::{
-    Recordings, exporting, policies,
+    Recordings,
+    copying::Copied,
+    exporting, policies,
     recording::{Facts, Recording},
     view,
 };
 use crate::{
     Error,
     jobs::{Feature, Round, WORKING, Work, placement::Edge},
-    stores,
+    stores::{self, places::Places},
     webhooks::job_payload,
 };
 
@@ -162,6 +164,13 @@ impl Feature for Recordings {
     ) -> Result<bool, Error> {
         let (now_ms, webhooks) = (unix_ms(), &self.webhooks.ids(&recording.tenant)?);
         self.name_class(recording);
+        // With another class, it is of one that overruns.
+        if let Some((id, starts_ms)) =
+            (self.classes).booking_after(&recording.name(), recording.started_ms)
+            && (recording.progress.class.as_ref()).is_none_or(|class| *class == id)
+        {
+            recording.part_from_class(now_ms, starts_ms);
+        }
         self.board.with_edges(|edges| {
             let facts = Facts {
                 now_ms,
@@ -179,6 +188,12 @@ impl Feature for Recordings {
                 edges.entry(new.edge.clone()).and_modify(count);
             }
         });
+        if recording.progress.finished > 0
+            && (recording.store.is_none() || !recording.copies().is_empty())
+        {
+            let copy = |places: &Places| recording.advance_copies(room, places);
+            self.stores.places(&round.absent, copy)?;
+        }
         // The removal of a tenant ends a recording without its room, as did the release 0.1.0.
         let is_announced = room.announced.as_ref() == Some(&recording.id);
         Ok(match recording.progress.ended_ms {
@@ -226,6 +241,7 @@ impl Feature for Recordings {
         let bucket =
             |store: &Option<String>| stores::bucket(&stores, store.as_ref(), round.cipher.as_ref());
         let mut jobs = self.board.edges(|edges| recording.witness_jobs(edges));
+        jobs.extend(self.board.edges(|edges| recording.copy_jobs(edges)));
         if let Ok(own) = bucket(&recording.store) {
             jobs.extend(recording.jobs(own.as_ref()));
             if let Some(copy) = self.export_copy(recording, round.cipher.as_ref()) {
@@ -325,6 +341,9 @@ impl Recordings {
                 owner: ended.started_by.clone(),
                 reason: match ended.progress.is_orphaned {
                     true => format!("the recorders of {} are out of reach", ended.id),
+                    _ if ended.progress.has_rehearsal => {
+                        format!("the class that {} has rehearsed has begun", ended.id)
+                    }
                     false => format!("the residency that ended {} was undone", ended.id),
                 },
             };

@@ -2,7 +2,7 @@
 //!
 //! | from | event | to |
 //! |---|---|---|
-//! | `Recording` | the [`Class`] is over, a request, a new residency, a second recording, [`MAX_MS`] | `Finishing` |
+//! | `Recording` | the [`Class`] is over, a request, a new residency, the start of the class that it has rehearsed, a second recording, [`MAX_MS`] | `Finishing` |
 //! | `Finishing` | the worker is done | `Stored` |
 //! | `Stored` | a late upload, a verification | `Finishing` |
 //! | any of these | a request, retention, an erasure | `Deleting` |
@@ -71,6 +71,23 @@ impl Recording {
             }
         }
         self.advance_move(facts);
+    }
+
+    /// The next class is booked for `starts_ms`. If it has that class's rehearsal, another recording follows then.
+    pub fn part_from_class(&mut self, now_ms: u64, starts_ms: u64) {
+        let it = &mut self.progress;
+        let mut starts = it.published.iter().map(|it| it.publication.start_ms);
+        let is_early = self.started_ms < starts_ms && starts.any(|ms| ms < starts_ms);
+        let until_ms = if it.ended_ms > 0 { it.ended_ms } else { now_ms };
+        if it.has_rehearsal || !is_early || until_ms < starts_ms {
+            return;
+        }
+        it.has_rehearsal = true;
+        // The file that LiveKit's Egress has requested is to have the class.
+        if it.ended_ms == 0 && it.egress.is_none() {
+            it.is_displaced = true;
+            self.end(now_ms, now_ms);
+        }
     }
 
     /// A recorder that learns of the room's end late may have stored the next class.
@@ -156,7 +173,7 @@ impl Recording {
         }
     }
 
-    /// Whether it is orphaned, or the residency that ended it has been undone, so that its class is to be recorded again.
+    /// Whether it is orphaned or a rehearsal, or the residency that ended it has been undone, so that its class is to be recorded again.
     pub fn needs_successor(&self, room: &RoomActivity) -> bool {
         self.progress.is_displaced
             && room.ended_ms <= self.started_ms

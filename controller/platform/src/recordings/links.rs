@@ -59,7 +59,7 @@ impl ReplayRights {
     fn allow(&self, recording: &Recording) -> bool {
         let ended_ms = Some(recording.progress.ended_ms).filter(|ms| *ms > 0);
         let time = recording.started_ms..ended_ms.unwrap_or(u64::MAX);
-        let is_hers = |class| attended::is_of(&time, class);
+        let is_hers = |class| attended::is_of(&time, class) && !recording.progress.has_rehearsal;
         (self.live || ended_ms.is_some())
             && (self.classes.as_ref()).is_none_or(|all| all.iter().any(is_hers))
     }
@@ -86,6 +86,20 @@ fn expiry(recording: &Recording, now_ms: u64) -> u64 {
     now_ms.next_multiple_of(HOUR_MS) + hours * HOUR_MS
 }
 
+/// Whether an edge without its directory can read it from other edges. They must all be of this release.
+fn is_fetched(recording: &Recording, room: &RoomActivity) -> bool {
+    recording.store.is_none() && recording.progress.finished > 0 && room.is_upgraded
+}
+
+/// What an edge requires to serve it.
+fn need<'a>(recording: &'a Recording, room: &'a RoomActivity) -> Need<'a> {
+    let need = recording.need(room, false);
+    Need {
+        directory: need.directory.filter(|_| !is_fetched(recording, room)),
+        ..need
+    }
+}
+
 /// The URL of an edge that can serve a recording, with a slash; empty if `preferred` can.
 fn base_url(
     recording: &Recording,
@@ -94,7 +108,7 @@ fn base_url(
     preferred: Option<&NodeId>,
 ) -> Result<String, Error> {
     let room = recording.confined(room);
-    let need = recording.need(&room, false);
+    let need = need(recording, &room);
     let preferred = preferred.and_then(|it| edges.get(it));
     let recorder = spooling_edge(recording, need, edges, preferred);
     let is_preferred = |edge: &Edge| preferred.is_some_and(|it| it.info.id == edge.info.id);
@@ -144,12 +158,13 @@ fn spooling_edge<'a>(
 }
 
 /// The URL of the room's CDN, with a slash, if that may serve the recording. It can ask any edge, so the recording must be
-/// finished, and in a store that all edges read.
+/// finished, and all edges must be able to read it.
 fn cdn_url(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Option<String> {
     let it = &recording.progress;
     let mut present = edges.values().filter(|edge| edge.is_present());
-    let is_everywhere =
-        recording.store.is_some() || present.all(|edge| edge.directory() == it.directory);
+    let is_everywhere = recording.store.is_some()
+        || is_fetched(recording, room)
+        || present.all(|edge| edge.directory() == it.directory);
     let cdn = room
         .cdn
         .as_ref()
@@ -305,7 +320,7 @@ impl Recordings {
                 .settled_activity(&self.cx.backbone, &recording.name())
                 .await?,
         );
-        self.board.edges(|edges| {
+        let remote = self.board.edges(|edges| {
             let known = edges.get(edge).filter(|edge| edge.is_present());
             let known = known.ok_or_else(|| {
                 Error::Unavailable("this edge has just connected; try again".into())
@@ -315,13 +330,22 @@ impl Recordings {
                     "this edge cannot serve the recording: {why}; request a new link"
                 ))
             };
-            known
-                .obstacle(recording.need(&room, false))
-                .map(refusal)
-                .map_or(Ok(()), Err)
+            if let Some(why) = known.obstacle(need(&recording, &room)) {
+                return Err(refusal(why));
+            } else if !is_fetched(&recording, &room)
+                || recording.directories().contains(&known.directory())
+            {
+                return Ok(None);
+            }
+            let why = || Error::Unavailable("no connected edge has this recording".into());
+            recording
+                .remote(&room, edges, edge)
+                .map(Some)
+                .ok_or_else(why)
         })?;
+        let bucket = bucket.map_err(Error::Unavailable)?;
         Ok(FoundRecording {
-            recording: Some(recording.stored(bucket.map_err(Error::Unavailable)?.as_ref())),
+            recording: Some(remote.unwrap_or_else(|| recording.stored(bucket.as_ref()))),
             state: recording.state().to_string(),
             url: String::new(),
             is_cdn: false,

@@ -11,6 +11,7 @@
 
 mod adoption;
 mod confirmations;
+pub(crate) mod copying;
 mod egress;
 mod exporting;
 mod finishing;

@@ -5,20 +5,24 @@ use longspan_proto::ids::NodeId;
 use longspan_store::archive::Query;
 
 use super::{Recordings, recording::Recording};
-use crate::{Error, jobs::placement::Edges, stores::is_shared};
+use crate::{
+    Error,
+    jobs::{Absent, placement::Edges},
+    stores::{is_shared, places::Places},
+};
 
 /// The recordings that a warning names.
 const NAMED: usize = 5;
 
 impl Recording {
     /// `directory`: that of the edge, if it is known.
-    fn is_only_on(&self, edge: &NodeId, directory: Option<&str>, edges: &Edges) -> bool {
-        let it = &self.progress;
+    fn is_only_on(&self, edge: &NodeId, directory: Option<&str>, places: &Places) -> bool {
+        let (it, edges, directories) = (&self.progress, places.edges, self.directories());
         let own = it.recorders.iter().find(|recorder| recorder.edge == *edge);
         let is_in_directory = self.store.is_none()
             && (it.finished == 0 || it.bytes > 0)
-            && directory.map_or(own.is_some(), |directory| directory == it.directory)
-            && !is_shared(&it.directory, edge, edges);
+            && directory.map_or(own.is_some(), |directory| directories.contains(&directory))
+            && !places.has_other(&directories, edge);
         let mut others = it.recorders.iter().filter(|other| other.edge != *edge);
         let has_other_copy = match it.finished {
             0 => others.any(|other| other.is_done || self.is_healthy(other, edges)),
@@ -40,7 +44,9 @@ impl Recordings {
         let directory = self.stores.directories.read().await?.get(edge).cloned();
         let directory = directory.as_ref().map(|directory| directory.id.as_str());
         let edges = self.board.edges(Edges::clone);
-        let is_wanted = |recording: &Recording| recording.is_only_on(edge, directory, &edges);
+        let absent = self.cx.backbone.inspect(Absent::of).await?;
+        let places = Places::new(&edges, std::iter::empty(), &absent, 0);
+        let is_wanted = |recording: &Recording| recording.is_only_on(edge, directory, &places);
         // The database has to be searched whole, so it is left out where it cannot have any.
         let page = match directory.filter(|id| !is_shared(id, edge, &edges)) {
             Some(_) => self.all.list(query, limit + 1, is_wanted).await?,
@@ -74,8 +80,8 @@ impl Recordings {
         let lost = lost.join(", and of ");
         Ok((!lost.is_empty()).then(|| {
             format!(
-                "{edge} has the only copy of {lost}; while it runs, move them with longspan recording move \
-                 --from-edge {edge} --to STORE"
+                "{edge} has the only copy of {lost}; while it runs, longspan node drain --retire waits for copies at other \
+                 edges, and longspan recording move --from-edge {edge} --to STORE moves them to a bucket"
             )
         }))
     }

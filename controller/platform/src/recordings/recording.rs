@@ -15,7 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     jobs::{Absent, WORKING, placement::Edges},
-    stores::moves::{Move, Worker},
+    stores::{
+        copies::Copies,
+        moves::{Move, Worker},
+    },
 };
 use longspan_core::state::jobs::RoomActivity;
 
@@ -166,8 +169,8 @@ pub struct Progress {
     pub empty_ms: u64,
     /// It was stopped on request, or could not start. No policy starts another one until the room has been empty.
     pub blocks_policy: bool,
-    /// A residency has ended it. If that is undone during its class, another recording follows. Also set until an orphaned one
-    /// has its successor.
+    /// A residency has ended it. If that is undone during its class, another recording follows. Also set until an orphaned one, or
+    /// that of a rehearsal, has its successor.
     #[serde(skip_serializing_if = "is_default")]
     pub is_displaced: bool,
     /// Since when its recorders have been lost, while a publisher's edge could record into another directory.
@@ -205,6 +208,9 @@ pub struct Progress {
     /// Its metadata.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub class_metadata: Option<String>,
+    /// It has streams from before the start of that class, so having attended is no right to replay it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_rehearsal: bool,
     /// The retention of its room's policy, which has been deleted; 0: for ever.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_ms: Option<u64>,
@@ -226,6 +232,9 @@ pub struct Progress {
     /// When it was last to be verified. From then on each finish reads all of it.
     #[serde(skip_serializing_if = "is_default")]
     pub verified_ms: u64,
+    /// The other directories that have it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub copies: Copies,
     /// Its second place, while it is moved.
     #[serde(skip_serializing_if = "is_default")]
     pub moving: Option<Move>,
@@ -458,6 +467,8 @@ impl Recording {
             || it.is_displaced
             || !it.events.is_empty()
             || it.moving.is_some()
+            || it.copies.has_work()
+            || (it.deleted_ms > 0 && !it.copies.is_empty())
             || it.sequels.values().any(|it| !it.is_listed)
             || (it.confirmations.values()).any(|it| *it == Confirmation::Awaited)
             || self.pending_export().is_some()

@@ -540,3 +540,19 @@ fn a_tenant_with_a_thousand_exports_does_not_hold_up_another() {
     assert!(next_exports(&working, &edges, |_| Some(1)).is_empty());
     assert_eq!(next_exports(&working, &edges, |_| Some(2)).len(), 1);
 }
+
+#[test]
+fn a_rehearsal_ends_when_its_class_begins_and_gets_a_successor() {
+    let mut world = World::new();
+    let (booked_ms, mut silent) = (60_000, world.recording.clone());
+    silent.part_from_class(booked_ms, booked_ms);
+    assert_eq!(silent, world.recording);
+
+    world.publish_briefly(1, "e0");
+    world.recording.part_from_class(booked_ms - 1, booked_ms);
+    assert_eq!(world.recording.state(), RecordingState::Recording);
+    world.recording.part_from_class(booked_ms, booked_ms);
+    let it = &world.recording.progress;
+    assert_eq!((it.ended_ms, it.has_rehearsal), (booked_ms, true));
+    assert!(world.recording.needs_successor(&world.room));
+}

@@ -97,10 +97,8 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
     if recording.was_unobserved() {
         problems.push("it may be incomplete: no recorder followed the room for all the time without a controller".into());
     }
-    let mut all = edges.values();
-    if recording.store.is_none()
-        && !all.any(|edge| edge.is_present() && edge.directory() == it.directory)
-    {
+    problems.extend(it.copies.problems(&recording.id, edges));
+    if recording.store.is_none() && holders(recording, edges).is_empty() {
         problems.push("no connected edge has its directory, so it cannot be played".into());
     }
     let error = match (&it.moving, recording.move_status(edges)) {
@@ -118,23 +116,13 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
     problems
 }
 
-/// The edges that cannot read the recording's directory, and so neither record nor serve it.
-fn unshared(recording: &Recording, edges: &Edges) -> Option<String> {
-    let directory = &recording.progress.directory;
-    let directory = Some(directory).filter(|it| !it.is_empty() && recording.store.is_none())?;
-    let others = edges
+/// The edges that respond, and have it in their directories.
+fn holders(recording: &Recording, edges: &Edges) -> Vec<String> {
+    let directories = recording.directories();
+    let all = edges
         .values()
-        .filter(|it| !it.directory().is_empty() && it.directory() != directory);
-    let others: Vec<&str> = others.map(|it| it.info.id.as_str()).collect();
-    let more = match others.len().checked_sub(1)? {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    Some(format!(
-        "{}{more} cannot read the recording's directory, and so can neither record nor replay it; \
-         share recording.directory or configure an S3 store",
-        others[0]
-    ))
+        .filter(|it| it.is_present() && directories.contains(&it.directory()));
+    all.map(|it| it.info.id.to_string()).collect()
 }
 
 /// `store_problem`: why its store cannot be used.
@@ -159,7 +147,6 @@ pub fn view(
     let mut problems = problems(recording, room, edges);
     problems.extend(losses(recording, room, edges));
     problems.extend(store_problem);
-    problems.extend(unshared(recording, edges));
     api::Recording {
         id: recording.id.clone(),
         tenant: recording.tenant.to_string(),
@@ -187,6 +174,7 @@ pub fn view(
                     .as_ref()
                     .is_some_and(|worker| !worker.has_published)),
         recorders: recorders.collect(),
+        holders: holders(recording, edges),
         problems,
         missing: recording.missing(edges),
         export: recording.export_view(room, edges),

@@ -1,10 +1,13 @@
 //! Where recordings and decks are kept: in buckets, or in the edges' directories.
 //!
 //! * `store`: a bucket's settings; `changes`: sets and removes them; `directories`; [`moves`]: from one place to another.
+//! * [`places`]: which directories last; [`copies`]: keeps two of them.
 
 mod changes;
+pub mod copies;
 mod directories;
 pub mod moves;
+pub mod places;
 mod store;
 
 use std::time::Duration;
@@ -16,12 +19,16 @@ use longspan_proto::{
 };
 use longspan_store::{BULK, Collection};
 
-use self::directories::Directory;
+use self::{directories::Directory, places::Places};
 pub(crate) use self::{
     directories::is_shared,
     store::{Store, bucket, bucket_of, choose, countries, parse, surveyor},
 };
-use crate::{Error, context::Context, jobs::Board};
+use crate::{
+    Error,
+    context::Context,
+    jobs::{Absent, Board},
+};
 
 /// How long an edge may take for a request about a store. It gives up a second earlier.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(6);
@@ -129,6 +136,32 @@ impl Stores {
             Ok(())
         });
         noted.await
+    }
+
+    /// Looks at all directories. Do not call the board meanwhile.
+    pub(crate) fn places<T>(
+        &self,
+        absent: &Absent,
+        look: impl FnOnce(&Places) -> T,
+    ) -> Result<T, Error> {
+        self.board.edges(|edges| {
+            let known = self.directories.view()?;
+            let known = known
+                .all()
+                .map(|(edge, directory)| (edge, directory.id.as_str()));
+            Ok(look(&Places::new(
+                edges,
+                known,
+                absent,
+                longspan_clock::unix_ms(),
+            )))
+        })
+    }
+
+    /// The same outside a round of jobs.
+    pub(crate) async fn with_places<T>(&self, look: impl FnOnce(&Places) -> T) -> Result<T, Error> {
+        drop(self.directories.read().await?);
+        self.places(&self.cx.backbone.inspect(Absent::of).await?, look)
     }
 
     /// An edge's directory, unless another edge has it too.

@@ -3,7 +3,6 @@
 //! The controller says where a deck is. An edge that does not read that store calls one that does. Either keeps the pages in
 //! memory, so that its users cause one request.
 
-mod call;
 mod error;
 mod image;
 
@@ -39,6 +38,7 @@ use tokio::{
 };
 
 use crate::{
+    exchange::{self, SILENCE},
     recent::Recent,
     storage::{Storage, StoreError, Stores},
 };
@@ -123,12 +123,16 @@ impl Decks {
     async fn serve(&self, call: IncomingCall) -> Option<()> {
         let room = call.open().room.clone();
         let mut call = call.accept().await.ok()?;
-        let slide = timeout(call::SILENCE, call.recv()).await.ok()?.ok()??;
+        let slide = timeout(SILENCE, call.recv()).await.ok()?.ok()??;
         // The caller has checked whether it is deleted.
         let found = self
             .get(&room, &String::from_utf8_lossy(&slide), true, false)
             .await;
-        call::reply(call, found).await
+        let found = match found {
+            Err(DeckError::Unknown) => Ok(None),
+            found => found.map(Some).map_err(|why| why.to_string()),
+        };
+        exchange::reply(&mut call, found).await
     }
 
     async fn ask(
@@ -219,18 +223,18 @@ impl Decks {
         } else if !may_call {
             return result;
         }
-        // A call needs the room's ticket.
-        let held = self
-            .streams
-            .rooms
-            .get(room)
-            .map_err(|why| DeckError::Unavailable(why.to_string()))?;
-        held.known(call::SILENCE).await;
         for edge in Vec::from_iter(found.holders.iter().flat_map(|edge| NodeId::new(edge))) {
-            result = call::fetch(&self.streams.node, &edge, room, format!("{id}/{page}")).await;
-            if !matches!(result, Err(DeckError::Unavailable(_))) {
-                break;
-            }
+            let fetched = async {
+                let mut call =
+                    exchange::dial(&self.streams, &edge, Verb::Slide, room, Vec::new()).await?;
+                exchange::ask(&mut call, format!("{id}/{page}").into(), MAX_IMAGE_BYTES).await
+            };
+            result = match fetched.await {
+                Ok(image) => return image.ok_or(DeckError::Unknown),
+                Err(why) => Err(DeckError::Unavailable(format!(
+                    "cannot get the slide from {edge}: {why}"
+                ))),
+            };
         }
         result
     }

@@ -388,6 +388,7 @@ impl Recorder {
             is_moving: false,
             is_verifying: false,
             recorders: recorders.collect(),
+            holders: Vec::new(),
             problems: vec!["it can be played when a controller answers again".into()],
             missing: Vec::new(),
             export: None,

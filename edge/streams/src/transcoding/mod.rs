@@ -18,8 +18,8 @@ mod worker;
 pub use longspan_jobs::Ffmpeg;
 pub use longspan_transcode::video::Encoder;
 
+pub(crate) use self::{demand::Demands, renditions::TranscodedRenditions};
 pub use self::{
     stored::Converter,
     worker::{Config, serve},
 };
-pub(crate) use self::{demand::Demands, renditions::TranscodedRenditions};

@@ -38,20 +38,14 @@ pub async fn webhook_for(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_is_not_shared_is_reported_and_a_stop_overrides_the_policy() {
+async fn an_edge_with_another_directory_does_not_record_and_a_stop_overrides_the_policy() {
     let backbone = Backbone::start(&["--regions", "hk,sg"]);
     let other = backbone.data().join("other");
     configure(&backbone, "sg-edge-1", &format!("directory = {other:?}")).await;
     run(&backbone, "recording policy --auto on");
-    let is_reported =
-        |it: &Value| has_problem(it, "sg-edge-1 cannot read the recording's directory");
-    let recording = newest(&backbone, "lesson", "the other directory", is_reported).await;
+    let is_recorded = |it: &Value| !running(it).is_empty();
+    let recording = newest(&backbone, "lesson", "it is recorded", is_recorded).await;
     assert_eq!(items(&recording["recorders"]).len(), 1, "{recording}");
-    let (_, status, _) = backbone.run(&["status"]);
-    assert!(
-        status.contains("cannot read the recording's directory"),
-        "{status}"
-    );
     let link = link(&backbone.region("sg").http, "lesson").await;
     assert!(link.starts_with(&backbone.region("hk").http), "{link}");
 

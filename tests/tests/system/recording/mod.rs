@@ -1,6 +1,7 @@
 //! Recording and replay.
 
 mod codecs;
+mod copies;
 mod ends;
 pub mod faults;
 pub mod lifecycle;

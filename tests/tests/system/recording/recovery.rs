@@ -86,7 +86,7 @@ async fn what_is_published_while_the_only_recorder_is_dead_is_a_gap_everywhere()
 }
 
 /// Records a short lesson, and returns its ID.
-async fn record(backbone: &Backbone, room: &str, file: &Path) -> String {
+pub async fn record(backbone: &Backbone, room: &str, file: &Path) -> String {
     let mut teacher = publish(
         file,
         &format!("{}/live/{room}/teacher", backbone.region("hk").rtmp),
@@ -103,10 +103,10 @@ async fn record(backbone: &Backbone, room: &str, file: &Path) -> String {
 }
 
 /// The header of a WebP image of one pixel.
-const SLIDE: &str = "RIFF\x16\0\0\0WEBPVP8X\n\0\0\0\0\0\0\0\0\0\0\0\0\0";
+pub const SLIDE: &str = "RIFF\x16\0\0\0WEBPVP8X\n\0\0\0\0\0\0\0\0\0\0\0\0\0";
 
 /// Adds a deck of two pages, and returns its ID.
-async fn add_deck(edge: &str) -> String {
+pub async fn add_deck(edge: &str) -> String {
     let page = format!("--b\r\ncontent-disposition: form-data; name=\"page\"\r\n\r\n{SLIDE}\r\n");
     let request = http::Request::new("POST", &format!("{edge}/rooms/math/decks"))
         .header("content-type", "multipart/form-data; boundary=b")
@@ -120,6 +120,8 @@ async fn an_edge_with_the_only_copy_is_not_removed_until_that_is_moved() {
     let backbone = Backbone::start(&["--no-sample", "--regions", "hk,sg"]);
     let own = backbone.data().join("own");
     configure(&backbone, "hk-edge-1", &format!("directory = {own:?}")).await;
+    // So it takes no second copy.
+    run(&backbone, "node cordon sg-edge-1 --reason test");
     run(&backbone, "recording policy --auto on");
     let file = lesson(folder.path().join("lesson.flv"), 4, "64x64", 1);
     let id = record(&backbone, "math", &file).await;
@@ -142,6 +144,7 @@ async fn an_edge_with_the_only_copy_is_not_removed_until_that_is_moved() {
     let page = format!("{}/rooms/math/decks/{deck}/2", backbone.region("hk").http);
     assert_eq!(get(page).await, SLIDE);
     assert!(!own.join("default").exists());
+    run(&backbone, "node uncordon sg-edge-1 --reason test");
     assert_eq!(
         run(&backbone, "node drain hk-edge-1 --dry-run")["warnings"],
         json!([])

@@ -83,6 +83,8 @@ pub struct RoomActivity {
     pub cdn: Option<Cdn>,
     /// When its video is transcoded; none: on demand.
     pub transcoding: Option<Transcoding>,
+    /// All nodes are of this release.
+    pub is_upgraded: bool,
     /// Its tenant's quota of transcodes.
     pub transcode_quota: Option<u32>,
 }
@@ -119,6 +121,23 @@ pub fn down_edges(state: &State) -> BTreeSet<NodeId> {
             && !state.nodes.membership().is_revoked(id)
     });
     down.map(|(id, _)| id.clone()).collect()
+}
+
+/// The edges that have been down since before this time, Unix ms.
+pub fn edges_down_before(state: &State, at_ms: u64) -> BTreeSet<NodeId> {
+    let known = state.nodes.membership().known();
+    let down = known.filter(|(_, known)| known.down_ms.is_some_and(|ms| ms < at_ms));
+    down.map(|(id, _)| id.clone()).collect()
+}
+
+/// The [`job_edges`] that an operator has drained.
+pub fn drained_edges(state: &State) -> BTreeSet<NodeId> {
+    let is_drained = |id: &&NodeId| {
+        let set = state.overrides.node(id);
+        set.is_some_and(|it| matches!(it.kind, crate::state::resource::OverrideKind::Drain { .. }))
+    };
+    let edges = job_nodes(state).map(|edge| &edge.info.id);
+    edges.filter(is_drained).cloned().collect()
 }
 
 /// The processes of the [`job_edges`].
@@ -175,6 +194,7 @@ pub fn room_activity(state: &State, name: &RoomName) -> RoomActivity {
         has_other_tenants: state.policies.has_other_tenants(&name.tenant),
         ended_ms: control.map_or(0, |it| it.ended_ms),
         starts_ms: control.map_or(0, |it| it.start_ms()),
+        is_upgraded: super::backbone_version(state) >= longspan_proto::version::CURRENT,
         is_closed: control.is_some_and(|it| it.is_closed(state.cx.now.unix_ms)),
         is_uncertain: state.grace.is_running(),
         is_unheard: state.nodes.is_unheard(&state.cx, name),
