@@ -156,7 +156,7 @@ fn show(database: Database) -> String {
         "Countries" => countries,
         "Set at" => database.changed_ms.map(output::utc_time),
         "History in the store" => output::counted(database.waiting, "row"),
-        "History in the leader's file" => database.file_bytes.map(output::short_size),
+        "History in the leader's file" => database.file_bytes.map(|bytes| format!("{:.1} MB", bytes as f64 / 1e6)),
         "Pending erasures" => database.erasures,
         "Other readers" => Some(database.readers.join(", ")).filter(|roles| !roles.is_empty()),
         "Problem" => database.problem,

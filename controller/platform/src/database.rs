@@ -102,7 +102,7 @@ impl Database {
         }))
     }
 
-    /// Gives up the history of a controller that has been removed.
+    /// Gives up the history of a controller that is being removed.
     pub async fn forget(&self, controller: &NodeId) -> Result<(), Error> {
         if !self.missing_parts().await?.contains(controller) {
             return Ok(());

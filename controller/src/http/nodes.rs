@@ -80,10 +80,13 @@ pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Repl
     {
         return Err(RequestError::Refused(format!("{loss}; or give them up with --force")).into());
     }
+    // First, so that no file is waited for whose controller can no longer be removed.
+    if body.0.force && !body.0.dry_run {
+        services.database.forget(&id).await?;
+    }
     let removed = change(&app, &node, MembershipAction::Remove, body).await?;
     if removed.changed {
         services.stores.forget_edge(&id).await?;
-        services.database.forget(&id).await?;
     }
     Ok(removed)
 }

@@ -21,6 +21,7 @@ use super::{
 
 /// Kinds that only the controller itself changes, without an audit record.
 const UNAUDITED_KINDS: &[&str] = &[
+    "history file",
     "vault",
     "key file",
     "usage",

@@ -30,7 +30,8 @@ const SECURITY_MS: u64 = 3_660 * DAY_MS;
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// The objects whose changes are routine, unless they are erased or a residency's lock changes.
-const ROUTINE_OBJECTS: [&str; 9] = [
+const ROUTINE_OBJECTS: [&str; 10] = [
+    "booking",
     "cdn",
     "participant",
     "recording",

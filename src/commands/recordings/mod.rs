@@ -243,10 +243,13 @@ fn list(page: Recordings) -> String {
 
 fn show(it: Recording) -> String {
     let time = |ms: Option<u64>, none: &str| ms.map_or(none.into(), output::utc_time);
-    let store = it.store.clone().unwrap_or_else(|| match &it.holders[..] {
-        [] => "the recorders' directory".into(),
-        edges => format!("the directory of {}", edges.join(" and of ")),
-    });
+    let country = Some(&*it.country).filter(|it| !it.is_empty());
+    let country = country.unwrap_or("no country");
+    let store = match (&it.store, &it.holders[..]) {
+        (Some(store), _) => format!("{store} ({country})"),
+        (None, []) => format!("the recorders' directory ({country})"),
+        (None, edges) => format!("on {}", edges.join(", ")),
+    };
     let content = [
         output::counted(it.streams, "stream"),
         output::counted(it.gaps, "gap"),
@@ -270,17 +273,7 @@ fn show(it: Recording) -> String {
                 "-".into()
             },
         ),
-        (
-            "store",
-            format!(
-                "{store} ({})",
-                if it.country.is_empty() {
-                    "no country"
-                } else {
-                    &it.country
-                }
-            ),
-        ),
+        ("store", store),
         ("expires", time(it.expires_ms, "-")),
         ("export", export_state(&it)),
     ];

@@ -97,7 +97,6 @@ fn losses(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Vec<Stri
     if recording.was_unobserved() {
         problems.push("it may be incomplete: no recorder followed the room for all the time without a controller".into());
     }
-    problems.extend(it.copies.problems(&recording.id, edges));
     if recording.store.is_none() && holders(recording, edges).is_empty() {
         problems.push("no connected edge has its directory, so it cannot be played".into());
     }
@@ -146,6 +145,7 @@ pub fn view(
     });
     let mut problems = problems(recording, room, edges);
     problems.extend(losses(recording, room, edges));
+    problems.extend(it.copies.problems(&recording.id, edges));
     problems.extend(store_problem);
     api::Recording {
         id: recording.id.clone(),

@@ -244,9 +244,15 @@ impl Copies {
         self.0.iter().filter_map(job).collect()
     }
 
-    /// What goes wrong in those jobs.
+    /// What goes wrong in those jobs, and the copies whose deletion waits.
     pub fn problems(&self, id: &str, edges: &Edges) -> Vec<String> {
         let problem = |copy: &Copy| {
+            if copy.unwanted_ms > 0 && copy.worker.is_none() {
+                let country = &copy.country;
+                return Some(format!(
+                    "its copy in {country} is deleted when the edge that has it returns"
+                ));
+            }
             let why = Some(&copy.status(id, edges)?.error).filter(|why| !why.is_empty())?;
             Some(format!("its copy at {}: {why}", copy.job_id(id)?.0))
         };
