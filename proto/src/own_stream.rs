@@ -69,6 +69,18 @@ pub fn is_owner(stream: &str, identity: &str) -> bool {
         && (is_own(stream, identity) || FURTHER.into_iter().any(is_further))
 }
 
+/// A short hash that is the same for all streams with one owner. Different owners rarely share it.
+pub fn fingerprint(stream: &str) -> u32 {
+    let mut name = stream.trim_end_matches("-screen");
+    if let Some((owner, suffix)) = name.rsplit_once('~')
+        && suffix.starts_with(['g', 't'])
+    {
+        name = owner.trim_end_matches("-screen");
+    }
+    let hash = fnv1a(FNV_OFFSET, name.bytes().take(KEPT));
+    (hash ^ (hash >> 32)) as u32
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -88,6 +100,8 @@ mod tests {
             for suffix in ["", "-screen", "~g2", "~g2-screen"] {
                 let stream = Stream::new(&stream_with(identity, suffix)).unwrap();
                 assert!(is_own(&stream, identity) && !is_own(&stream, &format!("{identity}x")));
+                assert_eq!(fingerprint(&stream), fingerprint(&stream_of(identity)));
+                assert_ne!(fingerprint(&stream), fingerprint("b"));
             }
         }
         assert_eq!(stream_of(&"a".repeat(128)), "a".repeat(128));

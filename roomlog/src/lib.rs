@@ -53,7 +53,7 @@ pub use self::{
     refusal::Refusal,
     room::{
         Accepted, Retention, Room, Snapshot, begins_class, is_cleared_stroke, is_placeholder,
-        sheet_of, sheet_to_clear,
+        member_of, sheet_of, sheet_to_clear,
     },
 };
 

@@ -73,7 +73,7 @@ pub async fn run(drain: Drain, context: &Context) -> Outcome {
             while is_left(api.get(&path).await?) {
                 if began.elapsed() > deadline {
                     return Err(Failure::failed(format!(
-                        "{edge} still has only copies (longspan {kind} ls --only-on {edge}); copying continues if another edge \
+                        "{edge} still has {kind}s that need a copy elsewhere (longspan {kind} ls --only-on {edge}); copying continues if another edge \
                          within their residency has room, so repeat this command"
                     )));
                 }

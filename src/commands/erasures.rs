@@ -1,7 +1,7 @@
 //! `longspan room rm`, `longspan participant erase` and `longspan erasure …`
 
 use clap::{Args, Subcommand};
-use longspan_api::{EraseParticipantRequest, Erased, Erasure, RemoveRoomRequest};
+use longspan_api::{EraseParticipantRequest, Erased, ErasedStreams, Erasure, RemoveRoomRequest};
 use longspan_command::{
     Context, Outcome, Watch,
     output::{self, counted},
@@ -39,10 +39,10 @@ pub struct RemoveRoom {
     audit: Audit,
 }
 
-/// Erase one person in messages, state, events, attendance and session records
+/// Erase one person in messages, state, events, attendance, session records and recordings
 ///
-/// Lists what it cannot change, such as recordings and backups. It does not disconnect the person. Nodes that are down
-/// erase their data when they return.
+/// Recordings lose their messages, their streams unless they have taught, and their exports. Lists what it cannot change, such
+/// as backups. It does not disconnect the person. Nodes that are down erase their data when they return.
 #[derive(Debug, Args)]
 pub struct EraseParticipant {
     /// The participant's identity (the subject of the token)
@@ -53,6 +53,12 @@ pub struct EraseParticipant {
     /// The tenant [default: that of the app token, or `default`]
     #[arg(long)]
     tenant: Option<String>,
+    /// Also remove their streams from the recordings of classes that they have taught
+    #[arg(long)]
+    streams: bool,
+    /// Change nothing, and list the recordings that would change
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     audit: Audit,
 }
@@ -74,11 +80,16 @@ pub async fn remove_room(RemoveRoom { name, audit }: RemoveRoom, context: &Conte
 
 pub async fn erase_participant(options: EraseParticipant, context: &Context) -> Outcome {
     let place = options.room.as_deref().unwrap_or("all rooms");
-    let done = format!("{} in {place}: erasure requested", options.identity);
+    let done = match options.dry_run {
+        true => format!("{} in {place}: nothing was changed", options.identity),
+        false => format!("{} in {place}: erasure requested", options.identity),
+    };
     let body = EraseParticipantRequest {
         identity: options.identity,
         room: options.room,
         tenant: options.tenant,
+        streams: options.streams,
+        dry_run: options.dry_run,
         reason: options.audit.reason,
         owner: options.audit.owner.name(),
     };
@@ -106,13 +117,26 @@ pub async fn request(context: &Context, path: &str, body: &impl Serialize, done:
 }
 
 fn report(erased: Erased) -> String {
-    let Some(erasure) = &erased.erasure else {
-        return String::new();
-    };
     let kept = table! {
         kept in &erased.kept;
         "NOT ERASED" => escaped(&kept.kind),
         "DETAIL" => escaped(&kept.detail),
+    };
+    let Some(erasure) = &erased.erasure else {
+        let recordings = table! {
+            it in &erased.recordings;
+            "RECORDING" => it.id,
+            "ROOM" => it.room,
+            "STARTED" => output::utc_time(it.started_ms),
+            "MESSAGES" => if it.streams == ErasedStreams::Unknown { "erased, if any" } else { "erased" },
+            "STREAMS" => it.streams,
+            "EXPORT" => it.has_export.then_some("deleted"),
+        };
+        let count = counted(erased.recordings.len() as u64, "recording");
+        return format!(
+            "this would erase their messages, state, events, attendance, session records and shares, and change {count}\n\n\
+             {recordings}\n{kept}"
+        );
     };
     let (id, items) = (escaped(&erasure.id), counted(erased.items, "item"));
     format!(

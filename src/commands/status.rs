@@ -35,6 +35,8 @@ use super::{
 const LOSS_CRITICAL: f64 = 0.1;
 /// An erasure that is pending for this long is reported, in ms. Most take seconds.
 const SLOW_ERASURE_MS: u64 = 60_000;
+/// The same for one that waits only for recordings, which may be in progress.
+const LONG_CLASS_MS: u64 = 4 * 3_600_000;
 /// With the summary, this many fit in a terminal of 24 lines.
 const MAX_PROBLEMS: usize = 15;
 
@@ -439,7 +441,13 @@ impl Status {
     /// One problem for all, because they usually wait for the same node.
     fn check_erasures(&mut self, mut all: Vec<Erasure>, now_ms: u64) {
         all.retain(|erasure| {
-            erasure.completed_ms.is_none() && erasure.before_ms + SLOW_ERASURE_MS < now_ms
+            let awaits_class = matches!(&erasure.pending[..], [it] if it.place == "recordings");
+            let slow_ms = if awaits_class {
+                LONG_CLASS_MS
+            } else {
+                SLOW_ERASURE_MS
+            };
+            erasure.completed_ms.is_none() && erasure.before_ms + slow_ms < now_ms
         });
         if let Some(oldest) = all.first() {
             let (since, waits_for) = (utc_time(oldest.before_ms), erasures::waits_for(oldest));

@@ -102,18 +102,18 @@ pub fn run(role: Role, options: &Options) -> Outcome {
 async fn serve(document: Document, options: &Options) -> Outcome {
     let shutdown = CancellationToken::new();
     let role = document.role();
-    let (log, admin) = match role {
+    let (log, admin, data_dir) = match role {
         Role::Relay => {
             let config: config::Relay = document.parse()?;
-            (config.log, config.admin)
+            (config.log, config.admin, config.data.dir)
         }
         Role::Edge => {
             let config: config::Edge = document.parse()?;
-            (config.relay.log, config.relay.admin)
+            (config.relay.log, config.relay.admin, config.relay.data.dir)
         }
         Role::Controller => {
             let config: config::Controller = document.parse()?;
-            (config.log, config.admin)
+            (config.log, config.admin, None)
         }
     };
     let filter = log::init(&log)?;
@@ -122,6 +122,7 @@ async fn serve(document: Document, options: &Options) -> Outcome {
     }
     open_files::raise();
     let admin = Admin::bind(admin.listen, role).await?;
+    let _lock = data_dir.as_deref().map(node::lock_data_dir).transpose()?;
     let url = admin.url();
     let bound = match role {
         Role::Relay => relay::bind(document.parse()?, url, shutdown.clone()).await?,

@@ -1,6 +1,12 @@
 //! The common configuration of relays and edges: their forwarding node.
 
-use std::{ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{
+    fs::{self, File, TryLockError},
+    ops::RangeInclusive,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use longspan_command::{Failure, Outcome};
 use longspan_lab::{shim::Shim, world::LiveWorld};
@@ -32,8 +38,28 @@ const DEADLINE_MS: RangeInclusive<f64> = 50.0..=10_000.0;
 /// Range of the cache size in MB: from the maximum of one stream to more than machines have.
 const CACHE_MB: RangeInclusive<f64> = 17.0..=16_000_000.0;
 
-/// Converts the configuration, makes its data directory, and connects the node to the emulated network if there is
-/// one.
+/// Creates the data directory and locks it until the result is dropped. None: its file system has no locks.
+///
+/// The lock is on the directory itself, so it also works on a disk that is full or read-only.
+pub fn lock_data_dir(dir: &Path) -> Outcome<Option<File>> {
+    let name = dir.display();
+    let opened = fs::create_dir_all(dir).and_then(|()| File::open(dir));
+    let lock = opened
+        .map_err(|error| Failure::failed(format!("cannot create data.dir {name}: {error}")))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(Some(lock)),
+        Err(TryLockError::WouldBlock) => Err(Failure::failed(format!(
+            "data.dir {name} is in use by another node; stop that node, or give each its own data.dir \
+             (LONGSPAN_DATA_DIR overrides the configuration file, so unset it)"
+        ))),
+        Err(TryLockError::Error(error)) => {
+            tracing::warn!(%error, "cannot lock data.dir {name}; make sure that no other node uses it");
+            Ok(None)
+        }
+    }
+}
+
+/// Converts the configuration, and connects the node to the emulated network if there is one.
 pub fn prepare(config: config::Relay, role: wire::Role, admin_url: String) -> Outcome<Config> {
     let world = config.lab.as_ref().and_then(|lab| lab.world.clone());
     let config = convert(config, role, admin_url)?;
@@ -44,11 +70,6 @@ pub fn prepare(config: config::Relay, role: wire::Role, admin_url: String) -> Ou
         }
         None => Hooks::default(),
     };
-    if let Some(dir) = &config.data_dir {
-        std::fs::create_dir_all(dir).map_err(|error| {
-            Failure::failed(format!("cannot create data.dir {}: {error}", dir.display()))
-        })?;
-    }
     Ok(Config { hooks, ..config })
 }
 
@@ -187,6 +208,16 @@ fn hooks(shim: Shim) -> Hooks {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_data_directory_serves_one_node_at_a_time() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("shared");
+        let _first = lock_data_dir(&dir).unwrap();
+        let refused = lock_data_dir(&dir).unwrap_err().to_string();
+        assert!(refused.contains("shared is in use"), "{refused}");
+        assert!(refused.contains("LONGSPAN_DATA_DIR"), "{refused}");
+    }
 
     #[test]
     fn the_default_cache_follows_the_memory() {

@@ -433,6 +433,8 @@ const PURE: &[&str] = &[
     "edge/recording/src/compose/text.rs",
     "edge/recording/src/compose/viewport.rs",
     "edge/recording/src/ink.rs",
+    "edge/recording/src/eraser.rs",
+    "edge/recording/src/people.rs",
     "edge/recording/src/decks/image.rs",
     "edge/recording/src/lesson.rs",
     "edge/recording/src/public.rs",

@@ -25,6 +25,12 @@ pub struct EraseParticipantRequest {
     pub room: Option<String>,
     /// The tenant. Default: that of the `app` token, or `default`.
     pub tenant: Option<String>,
+    /// Also remove their streams from the recordings of classes that they have taught.
+    #[serde(default)]
+    pub streams: bool,
+    /// Change nothing, and list the recordings that would change.
+    #[serde(default)]
+    pub dry_run: bool,
     /// The reason, for the audit log. It should not name the person. At most 512 bytes.
     pub reason: Option<String>,
     /// The operator, for the audit log.
@@ -36,7 +42,7 @@ pub struct EraseParticipantRequest {
 pub struct Erased {
     /// The edges that have not confirmed the end of the rooms. They end them when they reach a controller again.
     pub unreached: Vec<UnreachedEdge>,
-    /// Its progress. Null from a controller that does not erase.
+    /// Its progress. Null after a dry run.
     pub erasure: Option<Erasure>,
     /// The messages, keys of state, events and attendance entries that were erased during the request.
     #[serde(default)]
@@ -44,6 +50,38 @@ pub struct Erased {
     /// What it cannot change.
     #[serde(default)]
     pub kept: Vec<KeptData>,
+    /// Only after a dry run: the recordings that would change, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recordings: Vec<ErasedRecording>,
+}
+
+/// A recording that would lose a participant's messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ErasedRecording {
+    /// Its ID.
+    pub id: String,
+    /// Its room.
+    pub room: String,
+    /// Its beginning, Unix ms.
+    pub started_ms: u64,
+    /// What becomes of the participant's streams in it.
+    pub streams: ErasedStreams,
+    /// It has an export, which would be deleted.
+    pub has_export: bool,
+}
+
+string_enum! {
+    /// What becomes of a participant's streams in a recording.
+    ErasedStreams {
+        /// It has none.
+        Absent = "none",
+        /// They are erased.
+        Erased = "erased",
+        /// They stay, because the participant has taught.
+        Kept = "kept",
+        /// It is not known whether the participant appears in it, because it is unfinished, very large or from an earlier release.
+        Unknown = "unknown",
+    }
 }
 
 /// Data that an erasure does not change.

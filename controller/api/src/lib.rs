@@ -41,6 +41,7 @@ mod room_control;
 mod room_events;
 mod rooms;
 mod routes;
+mod shares;
 mod tariffs;
 mod tenants;
 mod usage;
@@ -51,6 +52,6 @@ pub use self::{
     auth_webhooks::*, bookings::*, capacity::*, cdn::*, classes::*, credentials::*, database::*,
     decks::*, diagnosis::*, discovery::*, erasures::*, error::*, events::*, groups::*, limits::*,
     links::*, nodes::*, outages::*, overrides::*, page::*, params::*, policies::*, recordings::*,
-    residency::*, restreams::*, room_control::*, room_events::*, rooms::*, routes::*, tariffs::*,
-    tenants::*, usage::*, version::*, webhooks::*,
+    residency::*, restreams::*, room_control::*, room_events::*, rooms::*, routes::*, shares::*,
+    tariffs::*, tenants::*, usage::*, version::*, webhooks::*,
 };

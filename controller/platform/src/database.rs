@@ -7,7 +7,7 @@ use longspan_clock::unix_ms;
 use longspan_proto::{ids::NodeId, text::hex, time::Utc};
 use longspan_store::{
     self as store, Author, Resource,
-    archive::{Archive, Mark, Mover, Setting},
+    archive::{Archive, Mark, Mover, Part, Setting},
     audit,
 };
 use longspan_topology::graph::country;
@@ -102,14 +102,19 @@ impl Database {
         }))
     }
 
-    /// Gives up the history of a controller that is being removed.
-    pub async fn forget(&self, controller: &NodeId) -> Result<(), Error> {
+    /// Gives up the history of a controller that has been removed. Returns whether it had any.
+    pub async fn forget(&self, controller: &NodeId, author: &Author) -> Result<bool, Error> {
         if !self.missing_parts().await?.contains(controller) {
-            return Ok(());
+            return Ok(false);
         }
-        let parts = self.archive().parts();
-        let forget = |tx: &mut _| Ok(parts.delete(tx, controller).map(drop)?);
-        self.cx.change(forget).await
+        let forgotten = self.cx.change(|tx| {
+            let had_part = self.archive().parts().delete(tx, controller)?.is_some();
+            if had_part {
+                tx.audit(author, Part::KIND, controller, "removed");
+            }
+            Ok(had_part)
+        });
+        forgotten.await
     }
 
     /// Where history goes, and what is wrong.

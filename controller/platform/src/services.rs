@@ -175,6 +175,7 @@ impl Services {
                 self.recordings.apply_retention(),
                 self.recordings.publish_rules(),
                 self.recordings.keep_copies(),
+                self.recordings.tidy_shares(),
                 self.decks.expire(),
                 self.remove_retired_stores(),
                 jobs.run(),

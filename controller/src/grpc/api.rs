@@ -133,14 +133,21 @@ impl Service {
             true => self.any_edge(&request, &asked.edge).await?,
             false => edge(&request, &asked.edge)?,
         };
+        if !asked.share.is_empty() {
+            let (id, share) =
+                (services.recordings.find_share(&asked.share).await).map_err(refusal)?;
+            certificate::check_tenant(&request, &share.tenant)?;
+            let found = services.recordings.offer_share(&edge, id, &share, asked);
+            return found.await.map_err(refusal);
+        }
         certificate::check_tenant(&request, &asked.tenant)?;
         let request = request.into_inner();
-        let recordings = if request.link.is_empty() {
+        let found = if request.link.is_empty() {
             let room = parse::room("recordings", &request.tenant, &request.room);
             let room = room.map_err(|why| rejected("bad_message", &why))?;
             let mut rights = ReplayRights {
                 live: !request.only_ended,
-                classes: None,
+                ..ReplayRights::default()
             };
             if let Some(identity) = &request.attendee {
                 let attended = services.classes.attended(&services.logs, &room, identity);
@@ -171,16 +178,18 @@ impl Service {
                     .await
                     .map_err(|why| Status::permission_denied(why.to_string()))?;
             }
-            offer().await.map_err(LinkError::Other)
+            Ok(FoundRecordings {
+                recordings: offer().await.map_err(refusal)?,
+                share: None,
+            })
         } else {
             services
                 .recordings
                 .open_link(&edge, &request.link, request.is_damaged)
                 .await
-                .map(|it| vec![it])
         };
-        match recordings {
-            Ok(recordings) => Ok(FoundRecordings { recordings }),
+        match found {
+            Ok(found) => Ok(found),
             Err(LinkError::Expired) => Err(Status::failed_precondition("the link has expired")),
             Err(LinkError::Other(why)) => Err(refusal(why)),
         }

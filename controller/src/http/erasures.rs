@@ -4,6 +4,7 @@ use axum::Json;
 use longspan_api::{
     EraseParticipantRequest, Erased, Erasure, PageQuery, RemoveRoomRequest, RoomPath, TenantQuery,
 };
+use longspan_platform::erasures::Scope;
 use longspan_proto::ids::Room;
 
 use super::{
@@ -30,7 +31,7 @@ pub async fn remove_room(
 
 /// Erase a participant
 ///
-/// Erases one person in messages, state, events, attendance and session records. It does not disconnect them. `kept`
+/// Erases one person in messages, state, events, attendance, session records and recordings. It does not disconnect them. `kept`
 /// lists what it cannot change. Until `erasure.completed_ms` is set, some node still has data of them.
 #[utoipa::path(post, path = "/participants/erase", request_body = EraseParticipantRequest, responses((status = OK, body = Erased)))]
 pub async fn erase_participant(
@@ -42,8 +43,14 @@ pub async fn erase_participant(
     check_identity(&body.identity)?;
     let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
     let services = app.services()?;
-    let erased = services.erase_participant(&tenant, room.as_ref(), &body.identity, &author);
-    Ok(Json(erased.await?))
+    let scope = Scope {
+        streams: body.streams,
+        ..Scope::now(&tenant, room.as_ref(), Some(&body.identity))
+    };
+    Ok(Json(match body.dry_run {
+        true => services.preview_erasure(scope).await?,
+        false => services.erase_participant(scope, &author).await?,
+    }))
 }
 
 /// List erasures

@@ -37,6 +37,7 @@ mod room_control;
 mod room_events;
 mod rooms;
 mod routes;
+mod shares;
 mod snapshots;
 mod stream_keys;
 mod tariffs;
@@ -341,6 +342,9 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             recordings::list_recordings => READ_TENANT,
             recordings::get_recording => READ_TENANT,
             recordings::link_recording => OPERATE_TENANT,
+            shares::create_share => OPERATE_TENANT,
+            shares::list_shares => READ_TENANT,
+            shares::revoke_share => OPERATE_TENANT,
             recordings::verify_recording => OPERATE_TENANT,
             recordings::export_recording => OPERATE_TENANT,
             recordings::move_recording => ADMINISTER,

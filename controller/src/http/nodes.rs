@@ -1,6 +1,6 @@
 //! Nodes and their membership in the backbone.
 
-use axum::Json;
+use axum::{Json, http::StatusCode};
 use longspan_api::{self as api, Change, Node, NodePath, PageQuery};
 use longspan_proto::ids::NodeId;
 
@@ -80,11 +80,21 @@ pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Repl
     {
         return Err(RequestError::Refused(format!("{loss}; or give them up with --force")).into());
     }
-    // First, so that no file is waited for whose controller can no longer be removed.
-    if body.0.force && !body.0.dry_run {
-        services.database.forget(&id).await?;
+    let author = app.author(Some(&body.0.reason), body.0.owner.as_deref())?;
+    let is_forced = body.0.force && !body.0.dry_run;
+    let removed = change(&app, &node, MembershipAction::Remove, body).await;
+    // A file can outlast its controller's membership, as when the leader fails between these two steps.
+    let is_gone = (removed.as_ref().err()).is_none_or(|why| why.status == StatusCode::NOT_FOUND);
+    if is_forced && is_gone && services.database.forget(&id, &author).await? {
+        return Ok(removed.unwrap_or_else(|_| {
+            Json(Change {
+                target: format!("node {id}"),
+                changed: true,
+                impact: None,
+            })
+        }));
     }
-    let removed = change(&app, &node, MembershipAction::Remove, body).await?;
+    let removed = removed?;
     if removed.changed {
         services.stores.forget_edge(&id).await?;
     }

@@ -101,7 +101,8 @@ pub async fn get_recording(app: Call, path: Path<RecordingPath>) -> Reply<Record
 
 /// Get a link to a recording
 ///
-/// Anybody who has the link can play and download the recording until the link expires. The request is audited.
+/// The link is a folder for players. Anybody who has it can play and download the recording for some hours. The request is
+/// audited. For a page that a person can open, create a share.
 #[utoipa::path(post, path = "/recordings/{id}/link", params(RecordingPath),
     request_body = Option<RecordingRequest>, responses((status = OK, body = RecordingLink)))]
 pub async fn link_recording(

@@ -136,6 +136,8 @@ fn script() -> Vec<(&'static str, Value)> {
             script.push(("/webhooks/$/undelivered/redeliver", json!({})));
         } else if create == "/bookings" {
             script.push(("/bookings/$", json!({"title": "Contracts"})));
+            script.push(("/shares", json!({"class": "$"})));
+            script.push(("/shares/$/revoke", json!({})));
             script.push(("/bookings", north(json!({"room": "logic"}))));
             script.push(("/bookings/$/end", json!({})));
         }
@@ -309,11 +311,12 @@ impl Trial {
                 .map(|_| json!({}))
                 .map_err(|why| why.to_string().into());
         }
-        let path = path.replace('$', last["id"].as_str().unwrap_or_default());
+        let id = last["id"].as_str().unwrap_or_default();
+        let (path, body) = (path.replace('$', id), body.to_string().replace('$', id));
         match self
             .world
             .controller
-            .post(&format!("/api/v1{path}"), body.clone())
+            .post(&format!("/api/v1{path}"), body.parse::<Value>().unwrap())
             .await
         {
             (200, reply) => Ok(reply),

@@ -3,7 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use longspan_clock::unix_ms;
-use longspan_store::{ROOT, Store, Txn, Write, archive::Setting, decode, embedded::Embedded};
+use longspan_store::{
+    ROOT, Resource, Store, Txn, Write,
+    archive::{Part, Setting},
+    decode,
+    embedded::Embedded,
+    encode,
+};
 use longspan_tests::eventually;
 use serde_json::{Value, json};
 
@@ -125,4 +131,23 @@ async fn an_erasure_is_repeated_when_a_restore_has_brought_the_identity_back() {
         !lists[0].value.contains("anna")
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_given_up_only_by_an_accepted_removal_and_with_an_audit_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = Part::key(&"controller-9".parse().unwrap());
+    let part = Write::put(key.clone(), encode(&Part::default()));
+    let controller = start_with(dir.path(), vec![part]).await;
+    for (reason, is_accepted) in [("", false), ("its disk is lost", true)] {
+        let body = json!({"reason": reason, "force": true});
+        let (status, reply) = controller
+            .post("/api/v1/nodes/controller-9/remove", body)
+            .await;
+        assert_eq!(status == 200, is_accepted, "{reply}");
+        let part = controller.handle.store.get(&key).await.unwrap();
+        assert_eq!(part.is_none(), is_accepted);
+        let audit = controller.get("/api/v1/audit").await.to_string();
+        assert_eq!(audit.contains("controller-9"), is_accepted, "{audit}");
+    }
 }

@@ -1,7 +1,7 @@
 //! Receives a room's streams and messages, and puts them into a spool.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
@@ -20,6 +20,7 @@ use longspan_messages::{
 use longspan_proto::{
     ids::{Generation, Stream, Track},
     version::CURRENT,
+    wire::envelope::Class,
 };
 use longspan_rooms::{
     Room,
@@ -62,6 +63,9 @@ const LINGER_BEHIND: Duration = Duration::from_secs(6);
 /// How long the room's log has at the end to confirm that all messages have come.
 const LOG_AWAITED: Duration = Duration::from_secs(2);
 
+/// A stream is reported when it has not arrived for this long. Caches keep 10 s, so another recorder can still get all of it.
+const UNRECEIVED: Duration = Duration::from_secs(3);
+
 /// The end of a capture.
 #[derive(Debug, Clone, Copy)]
 pub struct End {
@@ -86,6 +90,17 @@ pub struct Capture {
     pub end: watch::Sender<Option<End>>,
     /// Why something was last lost, and when.
     pub loss: Mutex<Option<(Instant, String)>>,
+    /// The room's streams that are not being stored.
+    pub lacks: Mutex<BTreeMap<Stream, Lack>>,
+}
+
+/// Why a stream is not being stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lack {
+    /// Its subscription has been broken since then.
+    CutOff(Instant),
+    /// It is encrypted or private.
+    Withheld,
 }
 
 /// The further audio tracks that the catalogs list now, by the names under which they are stored.
@@ -100,7 +115,7 @@ struct Buffer {
 }
 
 impl Buffer {
-    fn push(&mut self, message: &Message) {
+    fn push(&mut self, message: &Message, started_ms: u64) {
         self.lines
             .extend_from_slice(message.encoded(Encoding::Json));
         self.lines.push(b'\n');
@@ -109,7 +124,8 @@ impl Buffer {
         };
         let message = message.message();
         self.times = extended(self.times, message.at);
-        if message.seq > 0 {
+        // Chat from before the start is not stored, so the numbers of that time have holes.
+        if message.seq > 0 && message.at >= started_ms {
             self.seqs = extended(self.seqs, message.seq);
         }
     }
@@ -119,6 +135,13 @@ impl Capture {
     /// Returns when all is in the spool, after [`Capture::end`] is set. False if the room's log may have further messages.
     pub async fn run(self: &Arc<Self>, follower: Follower) -> bool {
         tokio::join!(self.follow_streams(), self.record_messages(follower)).1
+    }
+
+    /// The streams that have not arrived for some seconds.
+    pub fn unreceived(&self) -> Vec<String> {
+        let mut lacks = self.lacks.lock().clone();
+        lacks.retain(|_, lack| matches!(lack, Lack::CutOff(at) if at.elapsed() >= UNRECEIVED));
+        lacks.into_keys().map(String::from).collect()
     }
 
     async fn ended(&self) -> End {
@@ -145,7 +168,9 @@ impl Capture {
         loop {
             let known = state.borrow_and_update().clone();
             let recorded: BTreeSet<Stream> = names.values().cloned().collect();
+            let mut published = BTreeSet::new();
             for (stream, origin) in known.iter().flat_map(|it| self.room.streams(it)) {
+                published.insert(stream.clone());
                 let mut wanted = listed.borrow().clone();
                 wanted.retain(|name| published_as(name).0 == stream.as_str());
                 wanted.insert(stream.clone());
@@ -157,6 +182,7 @@ impl Capture {
                     }
                 }
             }
+            (self.lacks.lock()).retain(|stream, _| published.contains(stream));
             tokio::select! {
                 _ = self.lingered() => break,
                 Ok(()) = state.changed() => {}
@@ -211,6 +237,12 @@ impl Capture {
                     event => event,
                 },
             };
+            if track.is_none() && event.is_some() {
+                self.lacks.lock().remove(&stream);
+            } else if track.is_none() && reader.is_cut_off() {
+                let since = Lack::CutOff(Instant::now());
+                self.lacks.lock().entry(stream.clone()).or_insert(since);
+            }
             if let Some(Event::Begin { catalog, .. } | Event::Catalog(catalog)) = &event {
                 match &track {
                     None => self.list_tracks(&stream, catalog, &tracks),
@@ -269,6 +301,7 @@ impl Capture {
             return;
         }
         if let Some(refused) = reader.withheld() {
+            self.lacks.lock().insert(stream.clone(), Lack::Withheld);
             let mut state = self.room.state();
             let is_over = state.wait_for(|state| {
                 let origin = state.as_ref().and_then(|it| self.room.origin(it, &stream));
@@ -324,7 +357,7 @@ impl Capture {
 
     async fn record_messages(&self, mut follower: Follower) -> bool {
         let (mut buffer, mut ticks) = (Buffer::default(), interval(TICK));
-        let mut snapshot_due_ms = 0;
+        let (mut snapshot_due_ms, mut snapshot_seq) = (0, 0);
         let ended = self.lingered();
         tokio::pin!(ended);
         self.mark(unix_ms()).await;
@@ -334,14 +367,14 @@ impl Capture {
                 end = &mut ended => {
                     self.flush(&mut buffer).await;
                     let Some(at_ms) = end.at_ms else { return true };
-                    return self.complete_messages(follower, at_ms, LOG_AWAITED).await;
+                    return self.complete_messages(follower, at_ms, snapshot_seq, LOG_AWAITED).await;
                 }
                 _ = ticks.tick() => self.flush(&mut buffer).await,
                 followed = follower.next() => {
                     let mut needs_snapshot = matches!(followed, Followed::Reset);
                     if let Followed::Messages(messages) = followed {
-                        for message in messages.iter().filter(|it| it.message().at >= self.started_ms) {
-                            buffer.push(message);
+                        for message in messages.iter().filter(|it| self.is_needed(it, snapshot_seq)) {
+                            buffer.push(message, self.started_ms);
                             needs_snapshot |= message.message().at >= snapshot_due_ms;
                         }
                     }
@@ -349,18 +382,26 @@ impl Capture {
                         self.flush(&mut buffer).await;
                     }
                     if needs_snapshot {
-                        snapshot_due_ms = self.snapshot(&follower).await;
+                        (snapshot_due_ms, snapshot_seq) = self.snapshot(&follower).await;
                     }
                 }
             }
         }
     }
 
+    /// A change of state that was under way at the start is older than the recording, and newer than its first snapshot.
+    fn is_needed(&self, message: &Message, snapshot_seq: u64) -> bool {
+        let it = message.message();
+        it.at >= self.started_ms || (it.class == Class::State && it.seq > snapshot_seq)
+    }
+
     /// Stores the messages that are left, and marks that there are no others. Returns false if the log does not answer in time.
+    /// `snapshot_seq`: the newest message that a stored snapshot has.
     pub async fn complete_messages(
         &self,
         mut follower: Follower,
         ended_ms: u64,
+        mut snapshot_seq: u64,
         patience: Duration,
     ) -> bool {
         if timeout(patience, follower.catch_up()).await.is_err() {
@@ -369,15 +410,14 @@ impl Capture {
         let (mut buffer, mut is_reset) = (Buffer::default(), false);
         while let Some(followed) = follower.next().now_or_never() {
             let Followed::Messages(messages) = followed else {
-                is_reset = true;
+                (is_reset, snapshot_seq) = (true, u64::MAX);
                 continue;
             };
-            let is_own =
-                |it: &&Arc<Message>| (self.started_ms..=ended_ms).contains(&it.message().at);
-            messages
-                .iter()
-                .filter(is_own)
-                .for_each(|it| buffer.push(it));
+            for message in messages.iter().filter(|it| it.message().at <= ended_ms) {
+                if self.is_needed(message, snapshot_seq) {
+                    buffer.push(message, self.started_ms);
+                }
+            }
             if buffer.lines.len() >= MAX_BUFFERED {
                 self.flush(&mut buffer).await;
             }
@@ -396,17 +436,17 @@ impl Capture {
         self.push(Entry::Messages(mark), Bytes::new()).await;
     }
 
-    /// Returns when the next one is due.
-    async fn snapshot(&self, follower: &Follower) -> u64 {
+    /// Returns when the next one is due, and the number of its newest message.
+    async fn snapshot(&self, follower: &Follower) -> (u64, u64) {
         let mut room = follower.snapshot();
         room.history.retain(|it| it.at >= self.started_ms);
-        let at = room.at;
+        let (at, seq) = (room.at, room.seq);
         let write = move || {
             let line = json!({"t": "state", "at": at, "seq": room.seq, "state": room.state, "history": room.history});
             format!("{line}\n").into_bytes()
         };
         let Ok(lines) = spawn_blocking(write).await else {
-            return 0;
+            return (0, 0);
         };
         let pages = (lines.len() as u64)
             .div_ceil(SNAPSHOT_BYTES)
@@ -417,7 +457,8 @@ impl Capture {
             seqs: None,
         };
         self.store_messages(buffer, true).await;
-        at.max(self.started_ms).max(unix_ms()) + pages * PAGE_MS
+        let due_ms = at.max(self.started_ms).max(unix_ms()) + pages * PAGE_MS;
+        (due_ms, seq)
     }
 
     async fn flush(&self, buffer: &mut Buffer) {

@@ -90,7 +90,7 @@ impl Chain {
 }
 
 /// None if the object does not exist.
-async fn head(
+pub async fn head(
     storage: &Storage,
     object: String,
     is_summary: bool,

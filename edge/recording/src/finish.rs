@@ -13,10 +13,11 @@ use longspan_proto::control::{RecordingSummary, StoredRecording};
 use crate::{
     archive::{Archive, INDEX, page_path, read_page},
     decks::DeckError,
+    erasure,
     index::{Index, Segment, folder},
     lesson::{Lesson, OUTLINE, captions_path, slide_path},
     manifest::MANIFEST,
-    playlist, sequel,
+    people, playlist, sequel,
     storage::{CONCURRENCY, StoreError, found},
     timeline::{parts, placed},
 };
@@ -54,6 +55,7 @@ pub async fn finish(
     for publication in &archive.recording.published {
         archive.index.write().add_publication(publication.clone());
     }
+    let lacks_export = erasure::apply(archive).await?;
     check(archive).await?;
     sequel::write(archive).await?;
     let page = |number| async move {
@@ -81,6 +83,9 @@ pub async fn finish(
     let duplicates = archive.index.write().remove_duplicates(is_needed);
     let mut summary = write_listings(archive).await?;
     summary.bytes += bytes;
+    summary.people = people::of(&archive.index.read(), &lesson.members);
+    summary.erased = Vec::from_iter(archive.recording.erasures.iter().map(|it| it.id.clone()));
+    summary.lacks_export = lacks_export;
     Ok((summary, duplicates))
 }
 
@@ -203,6 +208,7 @@ async fn write_listings(archive: &Archive) -> Result<RecordingSummary, StoreErro
         gaps: manifest.gaps.len() as u32,
         missing_ms: manifest.missing_ms(),
         is_empty: manifest.streams.is_empty() && !has_messages,
+        ..RecordingSummary::default()
     })
 }
 

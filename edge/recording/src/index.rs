@@ -232,6 +232,14 @@ impl Entry {
         }
     }
 
+    /// The object that has its data, and where.
+    pub fn place(&self) -> (&str, Range<u64>) {
+        match self {
+            Entry::Segment(it) => it.place(),
+            Entry::Messages(it) => it.place(),
+        }
+    }
+
     /// The size of its data.
     pub fn size(&self) -> u64 {
         match self {
@@ -472,6 +480,20 @@ impl Index {
             });
         }
         self.streams.retain(|_, positions| !positions.is_empty());
+    }
+
+    /// Forgets generations, with their further audio tracks.
+    pub fn remove_generations(&mut self, is_removed: impl Fn(&str, Generation) -> bool) {
+        let stays = |stored: &Stream, generation| !is_removed(published_as(stored).0, generation);
+        self.streams.retain(|stream, positions| {
+            positions.retain(|position, _| stays(stream, position.0));
+            !positions.is_empty()
+        });
+        self.later.retain(|_, it| stays(&it.stream, it.position.0));
+        (self.published).retain(|(stream, number), _| stays(stream, Generation(*number)));
+        for sequel in &mut self.sequels {
+            sequel.generations.retain(|it| stays(&it.0, it.1));
+        }
     }
 
     /// Removes the objects that have neither the best copy of a segment nor messages, and returns them.

@@ -7,7 +7,7 @@ use longspan_media::captions::{Caption, MAX_LANGUAGES, language_of};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{decks::parse_slide, ink::Ink, pages::Line};
+use crate::{decks::parse_slide, ink::Ink, pages::Line, people::Members};
 
 /// The path of an [`Outline`].
 pub const OUTLINE: &str = "outline.json";
@@ -106,6 +106,7 @@ pub struct Lesson {
     pub captions: BTreeMap<String, Vec<Caption>>,
     /// By member.
     pub names: BTreeMap<String, String>,
+    pub(crate) members: Members,
     polls: Vec<Poll>,
     poll_id: Value,
     has_strokes: bool,
@@ -126,6 +127,7 @@ impl Lesson {
     /// Reads the next page of messages.
     pub fn read(&mut self, page: &[u8]) {
         for line in Line::all(page) {
+            self.members.read(&line);
             if line.t == "state" {
                 let is_first = !std::mem::replace(&mut self.has_begun, true);
                 self.replace(

@@ -11,7 +11,7 @@
 //!
 //! [`decks`] keeps slides in the same stores. [`compose`] makes one MP4 file of a recording's replay.
 //!
-//! Pure: [`index`], [`ink`], [`lesson`], [`pack`], [`manifest`], [`gaps`], `playlist` and [`pages`].
+//! Pure: [`eraser`], `people`, [`index`], [`ink`], [`lesson`], [`pack`], [`manifest`], [`gaps`], `playlist` and [`pages`].
 
 mod archive;
 mod cache;
@@ -22,6 +22,8 @@ pub mod compose;
 pub mod decks;
 mod directory;
 mod download;
+pub mod eraser;
+mod erasure;
 mod exchange;
 mod export;
 mod export_copy;
@@ -37,6 +39,7 @@ mod open;
 mod outage;
 pub mod pack;
 pub mod pages;
+mod people;
 mod playlist;
 mod prelude;
 pub mod public;

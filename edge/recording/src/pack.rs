@@ -4,6 +4,7 @@
 //! unless its line names another pack.
 
 use bytes::{BufMut, Bytes};
+use serde::{Deserialize, Serialize};
 
 use crate::index::{self, Entry, Packed};
 
@@ -12,6 +13,14 @@ const BOX_TYPE: &[u8] = b"free";
 const BOX_HEADER: usize = 8;
 /// A larger head is damaged. That of ten minutes with a hundred streams has 30 MB.
 const MAX_HEAD: u64 = 256 << 20;
+
+/// A line that has replaced an entry.
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "t", rename_all = "lowercase")]
+pub(crate) enum Hole {
+    /// The pack has this many zeros in place of its data.
+    Erased { bytes: u64 },
+}
 
 /// The pack of these entries. One without data must be in another pack.
 pub fn write(entries: &[(Entry, Option<Bytes>)]) -> Bytes {
@@ -42,14 +51,24 @@ pub fn head_size(start: &[u8]) -> Option<u64> {
 pub fn entries(object: &str, start: &[u8]) -> Option<Vec<Entry>> {
     let mut offset = head_size(start)?;
     let lines = index::whole_lines(start.get(BOX_HEADER..offset as usize)?)?;
-    let place = |line: &[u8]| {
-        let mut entry: Entry = serde_json::from_slice(line).ok()?;
+    let mut entries = Vec::new();
+    for line in lines.split_inclusive(|byte| *byte == b'\n') {
+        let Ok(mut entry) = serde_json::from_slice::<Entry>(line) else {
+            let Hole::Erased { bytes } = serde_json::from_slice(line).ok()?;
+            offset = offset.checked_add(bytes)?;
+            continue;
+        };
         if entry.pack_mut().is_none() {
             *entry.pack_mut() = Some(Packed(object.into(), offset));
             offset = offset.checked_add(entry.size())?;
         }
-        Some(entry)
-    };
-    let lines = lines.split_inclusive(|byte| *byte == b'\n');
-    lines.map(place).collect()
+        entries.push(entry);
+    }
+    Some(entries)
+}
+
+/// The lines in the head of a pack.
+pub fn lines_mut(pack: &mut [u8]) -> Option<&mut [u8]> {
+    let size = head_size(pack)?;
+    pack.get_mut(BOX_HEADER..size as usize)
 }

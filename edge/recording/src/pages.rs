@@ -30,13 +30,13 @@ pub(crate) struct Line {
     pub t: String,
     pub at: u64,
     pub seq: Option<u64>,
-    from: String,
+    pub from: String,
     pub class: String,
     topic: String,
     pub key: Option<String>,
     pub body: Value,
     pub state: BTreeMap<String, Value>,
-    history: Vec<Value>,
+    pub history: Vec<Value>,
 }
 
 /// What lines are sorted by. A snapshot can have many megabytes, so only one at a time is parsed further.

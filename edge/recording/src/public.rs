@@ -16,8 +16,8 @@ pub fn manifest(mut manifest: Manifest) -> Manifest {
     manifest
 }
 
-/// The same for a page of messages.
-pub fn page(page: &[u8]) -> Vec<u8> {
+/// The same for a page of messages. Without `has_chat` it has no `log` message of any topic.
+pub fn page(page: &[u8], has_chat: bool) -> Vec<u8> {
     let (mut polling, mut out) = (Polling::default(), Vec::new());
     for text in page.split(|byte| *byte == b'\n') {
         let Ok(line @ Value::Object(_)) = serde_json::from_slice(text) else {
@@ -27,7 +27,12 @@ pub fn page(page: &[u8]) -> Vec<u8> {
             true => vec![polling.snapshot(line.clone())],
             false => polling.event(line.clone()),
         };
-        for shown in shown {
+        for mut shown in shown {
+            if !has_chat && shown["class"] == "log" {
+                continue;
+            } else if let Some(history) = shown.get_mut("history").filter(|_| !has_chat) {
+                *history = json!([]);
+            }
             match shown == line {
                 true => out.extend_from_slice(text),
                 false => out.extend(shown.to_string().into_bytes()),
@@ -151,7 +156,9 @@ mod tests {
             vote("cy", json!({"poll": "p", "option": 0, "status": {}})),
         ];
         let stored = lines.map(|line| line.to_string()).join("\n");
-        let text = String::from_utf8(page(stored.as_bytes())).unwrap();
+        let without_chat = String::from_utf8(page(stored.as_bytes(), false)).unwrap();
+        assert!(!without_chat.contains("anna") && without_chat.contains(TOTALS));
+        let text = String::from_utf8(page(stored.as_bytes(), true)).unwrap();
         for secret in ["among us", "ben", "\"option\""] {
             assert!(!text.contains(secret), "{secret} in {text}");
         }

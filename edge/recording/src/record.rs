@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use crate::{
-    capture::{Capture, End},
+    capture::{Capture, End, Lack},
     recorder::{INTERVAL, RETRY, Recorder, recording},
     spool::{ABANDONED, Spool, blocking},
     upload::Uploader,
@@ -135,6 +135,7 @@ impl Recorder {
             started_ms: recording.started_ms,
             end: watch::Sender::new(None),
             loss: Default::default(),
+            lacks: Default::default(),
         })
     }
 
@@ -149,7 +150,7 @@ impl Recorder {
         {
             let follower = self.messages.follow(capture.room.clone());
             capture
-                .complete_messages(follower, recording.ended_ms, LOG_AWAITED)
+                .complete_messages(follower, recording.ended_ms, u64::MAX, LOG_AWAITED)
                 .await;
         }
     }
@@ -263,6 +264,9 @@ impl Recorder {
         job.update(|it| {
             it.is_failing = failure.is_some() || !self.streams.rooms.admission.is_open();
             it.spool_bytes = spool.bytes();
+            it.unreceived = capture.map(Capture::unreceived).unwrap_or_default();
+            it.has_withheld =
+                capture.is_some_and(|it| it.lacks.lock().values().any(|it| *it == Lack::Withheld));
         });
         let errors = [failure.unwrap_or_default(), store_error];
         let errors: Vec<_> = errors.into_iter().filter(|it| !it.is_empty()).collect();

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use longspan_clock::unix_ms;
 use longspan_proto::{
-    control::{FindRecordingsRequest, StoredRecording},
+    control::{FindRecordingsRequest, FoundRecordings, ShareTerms, StoredRecording},
     ids::RoomName,
 };
 use longspan_relay::node::{ClaimError, Handle};
@@ -56,6 +56,8 @@ const LOOKUPS: usize = 16;
 /// For how many seconds caches may keep a file that may change, or that is final.
 const CHANGING_S: u64 = 1;
 const FINAL_S: u64 = 3_600;
+/// The same for a final file below the link of a share, which can be revoked.
+const SHARED_S: u64 = 50;
 
 /// A file of a recording.
 pub struct Replay {
@@ -76,10 +78,18 @@ pub struct Replays {
     links: Recent<String, Link>,
     lookups: Semaphore,
     open: Recent<String, Arc<Open>>,
-    /// By recording, number, and the number of its sources.
-    pages: Recent<(String, u64, usize), Shared<Bytes>>,
+    pages: Recent<PageKey, Shared<Bytes>>,
     downloads: Recent<DownloadKey, Shared<Arc<Download>>>,
     headers: Semaphore,
+}
+
+#[derive(Clone, PartialEq)]
+struct PageKey {
+    recording: String,
+    finished: u32,
+    number: u64,
+    sources: usize,
+    has_chat: bool,
 }
 
 /// The recording, the stream, the time, and the number of the stream's segments.
@@ -91,6 +101,7 @@ type Shared<T> = Arc<OnceCell<T>>;
 #[derive(Clone)]
 struct Link {
     recording: StoredRecording,
+    share: Option<ShareTerms>,
     expires_ms: u64,
     checked: Instant,
 }
@@ -126,6 +137,17 @@ impl Replays {
         })
     }
 
+    /// The recordings that a share leads to. Anybody can ask.
+    pub fn shared(
+        &self,
+        request: FindRecordingsRequest,
+    ) -> BoxFuture<'_, Result<FoundRecordings, ReplayError>> {
+        Box::pin(async move {
+            let _turn = self.lookups.acquire().await;
+            Ok(find_recordings(&self.node, request).await?)
+        })
+    }
+
     /// The file at `path` below a link. `time` selects the segments of a download, in Unix ms.
     pub fn get<'a>(
         &'a self,
@@ -134,7 +156,13 @@ impl Replays {
         time: Range<u64>,
     ) -> BoxFuture<'a, Result<Replay, ReplayError>> {
         Box::pin(async move {
-            let recording = self.check(link, path == EXPORT).await?;
+            let Link {
+                recording, share, ..
+            } = self.check(link, path == EXPORT).await?;
+            if let Some(withheld) = share.as_ref().and_then(|share| withheld(share, path)) {
+                return Err(ReplayError::NotShared(withheld));
+            }
+            let has_chat = share.as_ref().is_none_or(|share| share.chat);
             let is_finished = recording.finished > 0;
             let open = self.open(recording)?;
             let room = open.archive.room().ok_or(ReplayError::UnknownFile)?;
@@ -161,7 +189,9 @@ impl Replays {
                     ["streams", name, "compatible.mp4"] => {
                         open.converted_download(name, time).await?
                     }
-                    ["messages", name] => Content::Whole(self.page(&open.archive, name).await?),
+                    ["messages", name] => {
+                        Content::Whole(self.page(&open.archive, name, has_chat).await?)
+                    }
                     _ => open.get(path).await?,
                 })
             };
@@ -185,7 +215,11 @@ impl Replays {
             Ok(Replay {
                 room,
                 content_type,
-                lifetime_s: if is_final { FINAL_S } else { CHANGING_S },
+                lifetime_s: match (is_final, share) {
+                    (false, _) => CHANGING_S,
+                    (true, None) => FINAL_S,
+                    (true, Some(_)) => SHARED_S,
+                },
                 content,
             })
         })
@@ -193,7 +227,7 @@ impl Replays {
 
     /// What a link is for. While no controller responds, a link that was valid stays so until it expires.
     /// `needs_export`: it may have become ready a moment ago.
-    async fn check(&self, link: &str, needs_export: bool) -> Result<StoredRecording, ReplayError> {
+    async fn check(&self, link: &str, needs_export: bool) -> Result<Link, ReplayError> {
         let mut is_due = true;
         let known = self.links.update(link.into(), |known| {
             let mut known = known?;
@@ -216,7 +250,7 @@ impl Replays {
                 return Err(ReplayError::Expired);
             }
             Some(known) if !is_due || !self.node.has_controller() => {
-                return Ok(known.recording.clone());
+                return Ok(known.clone());
             }
             Some(_) if !needs_export => None,
             _ => self.lookups.acquire().await.ok(),
@@ -226,17 +260,21 @@ impl Replays {
             ..FindRecordingsRequest::default()
         };
         let found = match (find_recordings(&self.node, request).await, known) {
-            (Err(ClaimError::Unavailable(_)), Some(known)) => return Ok(known.recording),
-            (found, _) => found.map(|mut it| it.recordings.pop().unwrap_or_default()),
+            (Err(ClaimError::Unavailable(_)), Some(known)) => return Ok(known),
+            (found, _) => found,
         };
-        let checked = found.map(|found| Link {
-            recording: found.recording.unwrap_or_default(),
-            expires_ms: found.expires_ms,
-            checked: Instant::now(),
+        let checked = found.map(|mut all| {
+            let found = all.recordings.pop().unwrap_or_default();
+            Link {
+                recording: found.recording.unwrap_or_default(),
+                share: all.share,
+                expires_ms: found.expires_ms,
+                checked: Instant::now(),
+            }
         });
         self.links
             .update(link.into(), |_| checked.as_ref().ok().cloned());
-        Ok(checked?.recording)
+        Ok(checked?)
     }
 
     /// The controller then has the recording verified, so that its gaps are known everywhere.
@@ -260,20 +298,28 @@ impl Replays {
         open.ok_or(ReplayError::UnknownFile)
     }
 
-    async fn page(&self, archive: &Archive, name: &str) -> Result<Bytes, ReplayError> {
+    async fn page(
+        &self,
+        archive: &Archive,
+        name: &str,
+        has_chat: bool,
+    ) -> Result<Bytes, ReplayError> {
         let number = name
             .strip_suffix(".jsonl")
             .and_then(|it| it.parse::<u16>().ok());
         let number = number.ok_or(ReplayError::UnknownFile)?.into();
-        let key = (
-            archive.recording.id.clone(),
+        let key = PageKey {
+            recording: archive.recording.id.clone(),
+            finished: archive.recording.finished,
             number,
-            archive.sources(number).len(),
-        );
+            sources: archive.sources(number).len(),
+            has_chat,
+        };
         let cell = self.pages.get_or_default(key.clone());
         let read = || async {
             let page = archive.page(number).await?;
-            let public = tokio::task::spawn_blocking(move || Bytes::from(public::page(&page)));
+            let public =
+                tokio::task::spawn_blocking(move || Bytes::from(public::page(&page, has_chat)));
             (public.await).map_err(|why| StoreError::Failed(why.to_string()))
         };
         let page = cell.get_or_try_init(read).await?.clone();
@@ -307,5 +353,16 @@ impl Replays {
             .get_or_try_init(new)
             .await
             .cloned()
+    }
+}
+
+/// What a file is part of, if a share does not include that.
+fn withheld(share: &ShareTerms, path: &str) -> Option<&'static str> {
+    match path.rsplit('/').next()? {
+        "chat.txt" if !share.chat => Some("the chat"),
+        "chat.txt" | "download.mp4" | "compatible.mp4" | EXPORT if !share.download => {
+            Some("downloads")
+        }
+        _ => None,
     }
 }

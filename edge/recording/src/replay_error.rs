@@ -13,6 +13,9 @@ pub enum ReplayError {
     /// The link has expired.
     #[error("this link has expired; request a new one")]
     Expired,
+    /// The link's share does not include the file.
+    #[error("this link does not include {0}")]
+    NotShared(&'static str),
     /// No controller or no store responds.
     #[error("{0}")]
     Unavailable(String),

@@ -122,6 +122,7 @@ impl Session {
     /// Records the time from a viewer's request to its first frame.
     pub fn first_frame(&self, after: Duration) {
         histogram!("longspan_join_first_frame_seconds", "protocol" => self.protocol).record(after);
+        self.log().first_frame(crate::sessions::now_ms());
     }
 }
 

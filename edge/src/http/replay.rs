@@ -1,4 +1,4 @@
-//! `/recordings/ROOM` exchanges a token for links, and `/replay/LINK/…` serves their files.
+//! `/recordings/ROOM` exchanges a token for links, `/shares/SHARE` does so for a share, and `/replay/LINK/…` serves their files.
 
 #![expect(
     unused_qualifications,
@@ -41,6 +41,20 @@ const REPLAY: Protocol = Protocol::http("replay");
 #[derive(Serialize, ToSchema)]
 pub(super) struct Recordings {
     /// The newest first.
+    recordings: Vec<Recording>,
+}
+
+/// What a share leads to.
+#[derive(Serialize, ToSchema)]
+pub(super) struct SharedRecordings {
+    /// The title of its class.
+    #[schema(required)]
+    title: Option<String>,
+    /// Its links serve the MP4 files.
+    download: bool,
+    /// They serve the chat.
+    chat: bool,
+    /// Those that have ended, the newest first.
     recordings: Vec<Recording>,
 }
 
@@ -142,6 +156,39 @@ pub(super) async fn list(
     let recordings = found.map(Recording::from).collect();
     let caching = [(header::CACHE_CONTROL, "private, no-store")];
     Ok((caching, Json(Recordings { recordings })))
+}
+
+/// List the recordings of a share
+///
+/// The share's token is the only credential. Its links stop working within seconds when it is revoked.
+#[utoipa::path(get, path = "/shares/{share}", operation_id = "open_share", tag = "recordings", security(()),
+    params(
+        ("share" = String, Path, description = "The share's token"),
+        ("id" = Option<String>, Query, description = "List only this recording"),
+        ("cdn" = Option<String>, Query, description = "`0`: links to edges, not to the tenant's CDN"),
+    ),
+    responses((status = OK, description = "The recordings", body = SharedRecordings), Errors))]
+pub(super) async fn share(
+    State(shared): State<Arc<Shared>>,
+    path: Result<Path<String>, PathRejection>,
+    caller: Caller,
+) -> Result<impl IntoResponse, ApiError> {
+    shared.rooms.admission.admit(REPLAY)?;
+    let request = FindRecordingsRequest {
+        share: path?.0,
+        id: caller.parameter("id").unwrap_or_default().into(),
+        avoids_cdn: caller.parameter("cdn").as_deref() == Some("0"),
+        ..FindRecordingsRequest::default()
+    };
+    let found = shared.replays.shared(request).await?;
+    let terms = found.share.unwrap_or_default();
+    let listed = SharedRecordings {
+        title: Some(terms.title).filter(|title| !title.is_empty()),
+        download: terms.download,
+        chat: terms.chat,
+        recordings: found.recordings.into_iter().map(Recording::from).collect(),
+    };
+    Ok(([(header::CACHE_CONTROL, "private, no-store")], Json(listed)))
 }
 
 /// Export a recording as one MP4 file
@@ -270,6 +317,7 @@ impl From<ReplayError> for ApiError {
         let (status, slug) = match error {
             ReplayError::Refused(_) => (StatusCode::FORBIDDEN, "link_invalid"),
             ReplayError::Expired => (StatusCode::FORBIDDEN, "link_expired"),
+            ReplayError::NotShared(_) => (StatusCode::FORBIDDEN, "not_shared"),
             ReplayError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             ReplayError::UnknownFile => (StatusCode::NOT_FOUND, "unknown_file"),
             ReplayError::Damaged => (StatusCode::NOT_FOUND, "segment_damaged"),

@@ -41,7 +41,7 @@ pub(super) struct RoomInfo {
     /// The ID of the recording in progress; null while the room is not recorded.
     #[schema(required)]
     recording: Option<String>,
-    /// There is a recording in progress, but no edge is known to record it now.
+    /// There is a recording in progress, but no edge is known to record it now, or one of the room's streams.
     recording_interrupted: bool,
     /// Whether users who join now get HLS from the room's CDN.
     cdn: bool,

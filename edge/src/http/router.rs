@@ -116,6 +116,7 @@ fn routes(shared: Option<Arc<Shared>>) -> OpenApiRouter<Arc<Shared>> {
         .routes(routes!(room::show))
         .routes(routes!(room::edges))
         .routes(routes!(replay::list))
+        .routes(routes!(replay::share))
         .routes(routes!(replay::export))
         .routes(routes!(decks::list, decks::add))
         .routes(routes!(decks::delete))

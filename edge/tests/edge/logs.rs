@@ -66,22 +66,20 @@ impl Relay {
         // Threads of its own would outlive the runtime for a moment, and say goodbye.
         self.config.threads = 0;
         let config = self.config.clone();
-        let bind = runtime.spawn(async move {
-            loop {
-                match Node::bind(config.clone()).await {
-                    Err(BindError::InUse { .. }) => {}
-                    bound => {
-                        let mut node = bound.unwrap();
-                        if longspan_roomlog::host(&mut node).is_ok() {
-                            break node;
-                        }
-                    }
-                }
-                // The previous instance may still hold the port or the disk.
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-        });
-        let node = within("it can start", bind).await.unwrap();
+        // The previous instance may still hold the port or the disk.
+        let bind = async || {
+            let config = config.clone();
+            let bound = runtime.spawn(async move {
+                let mut node = match Node::bind(config).await {
+                    Err(BindError::InUse { .. }) => return None,
+                    bound => bound.unwrap(),
+                };
+                let is_hosted = longspan_roomlog::host(&mut node).is_ok();
+                is_hosted.then_some(node)
+            });
+            bound.await.unwrap()
+        };
+        let node = eventually("it can start", bind).await;
         self.config.internet.listen = node.handle().address();
         self.handle = Some(node.handle());
         runtime.spawn(node.run(CancellationToken::new()));

@@ -200,6 +200,10 @@ pub struct Session {
     #[prost(uint32, tag = "24")]
     #[serde(skip_serializing_if = "is_zero")]
     pub last_stall_ms: u32,
+    /// In the row in which a viewer got its first frame: how long after the session's start that was.
+    #[prost(uint32, tag = "25")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub first_frame_ms: u32,
 }
 
 fn is_zero<T: Default + PartialEq>(count: &T) -> bool {

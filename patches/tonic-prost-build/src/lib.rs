@@ -57,6 +57,12 @@ impl Builder {
         self
     }
 
+    /// Adds an attribute to the field at this Protobuf path.
+    pub fn field_attribute(mut self, path: &str, attribute: &str) -> Builder {
+        self.config.field_attribute(path, attribute);
+        self
+    }
+
     /// Generates the code for these files.
     pub fn compile_protos<P: AsRef<Path>>(
         mut self,

@@ -12,7 +12,12 @@ use longspan_proto::{
     wire::{envelope::Envelope, roster::TOPIC},
 };
 
-use super::{Change, Room, Rules, history::History, mentions::Mentions, presence};
+use super::{
+    Change, Room, Rules,
+    history::History,
+    mentions::{self, Mentions},
+    presence,
+};
 
 /// A placeholder deletes the presence of the empty name, which no member has. So any reader can apply it.
 pub(super) const PLACEHOLDER_KEY: &str = "presence/";
@@ -32,6 +37,14 @@ pub fn is_placeholder(message: &Envelope) -> bool {
 /// Whether a message announces a new class. Keys were deleted with it.
 pub fn begins_class(message: &Envelope) -> bool {
     is_presence(message) && message.session == CLASS_SESSION
+}
+
+/// The member that a key of the classroom or of presence is about, whoever wrote it.
+pub fn member_of(key: &str) -> Option<&str> {
+    match key.split_once('/')? {
+        (prefix, member) if prefix == TOPIC || MEMBER_PREFIXES.contains(&prefix) => Some(member),
+        _ => (mentions::PREFIXES.iter()).find_map(|prefix| key.strip_prefix(prefix)),
+    }
 }
 
 impl Room {

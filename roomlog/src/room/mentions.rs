@@ -10,7 +10,7 @@ use super::keyed_state::KeyedState;
 
 const NAME: &str = "longspan.name/";
 /// Followed by the member, in addition to those of the basic rules.
-const PREFIXES: [&str; 5] = [
+pub(super) const PREFIXES: [&str; 5] = [
     "board/pen/",
     "breakout/to/",
     NAME,

@@ -28,7 +28,7 @@ use longspan_proto::{
 
 pub use self::{
     budget::sheet_of,
-    erasure::{begins_class, is_placeholder},
+    erasure::{begins_class, is_placeholder, member_of},
     retention::Retention,
     sheet::{is_cleared_stroke, sheet_to_clear},
 };

@@ -3,6 +3,7 @@
 mod export;
 mod moving;
 mod settings;
+mod shares;
 
 use std::fmt::Write;
 
@@ -61,13 +62,16 @@ pub enum Verb {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Print a URL below which a recording plays without a token, for some hours
+    /// Print the URL of a recording's files, for players; it needs no token, and lasts some hours
     Link {
         /// The ID, as listed by `longspan recording ls`
         id: String,
         #[command(flatten)]
         audit: Audit,
     },
+    Share(shares::Create),
+    Shares(shares::List),
+    Unshare(shares::Revoke),
     /// Have an edge read all of a finished recording, and list what is damaged as gaps
     Verify {
         /// The ID, as listed by `longspan recording ls`
@@ -158,8 +162,16 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 .api()?
                 .send(&path(&id, "/link"), &request(audit))
                 .await?;
-            printable::show(context.format, json, |it: RecordingLink| it.url + "\n")
+            printable::show(context.format, json, |it: RecordingLink| {
+                eprintln!(
+                    "longspan: this is the folder of manifest.json; for a page, run longspan recording share {id}"
+                );
+                it.url + "\n"
+            })
         }
+        Verb::Share(options) => shares::create(options, context).await,
+        Verb::Shares(options) => shares::list(options, context).await,
+        Verb::Unshare(options) => shares::revoke(options, context).await,
         Verb::Export(options) => export::run(options, context).await,
         Verb::Policy(options) => settings::policy(options, context).await,
         Verb::Store(verb) => settings::store(verb, context).await,

@@ -22,7 +22,7 @@ pub fn run(data: &[u8]) {
         assert_eq!(name.to_string(), text);
     }
 
-    let _ = longspan_recording::public::page(data);
+    let _ = longspan_recording::public::page(data, data.len().is_multiple_of(2));
     let mut lesson = Lesson::with_strokes();
     lesson.read(data);
     assert!(

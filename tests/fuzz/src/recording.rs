@@ -1,8 +1,8 @@
 //! The files of a recording, as a damaged store returns them: an index, a pack, messages, and a segment's header.
 
 use longspan_media::{Catalog, fmp4::Movie, with_both_tracks};
-use longspan_proto::control::StoredRecording;
-use longspan_recording::{index::Index, manifest::Manifest, pack, pages};
+use longspan_proto::control::{RecordingErasure, StoredRecording};
+use longspan_recording::{eraser::Eraser, index::Index, manifest::Manifest, pack, pages};
 
 pub fn run(data: &[u8]) {
     let mut index = Index::default();
@@ -22,6 +22,17 @@ pub fn run(data: &[u8]) {
     let page = pages::page(&[data], &time);
     assert_eq!(page, pages::page(&[data, data], &time));
     pages::chat(&page);
+
+    let erasures = ["anna", "teacher"].map(|identity| RecordingErasure {
+        identity: identity.into(),
+        before_ms: u64::MAX,
+        ..RecordingErasure::default()
+    });
+    let (mut eraser, mut erased) = (Eraser::new(&erasures, &index), data.to_vec());
+    eraser.learn_names(data);
+    eraser.listing(&mut erased);
+    eraser.messages(&mut erased);
+    assert!(!eraser.messages(&mut erased));
 
     let (mut movie, catalog) = (Movie::default(), with_both_tracks(&Catalog::default()));
     for follows in [false, true] {

@@ -173,8 +173,9 @@ fn of_pool(declaration: &str) -> Option<[Limit; 2]> {
     let (name, limit, outbox) = (field("name: \"")?, field("limit: ")?, field("outbox: ")?);
     let name = name.trim_end_matches('"');
     let limit_of = |suffix: &str, value| {
-        let note =
-            format!("{name}{suffix} | backbone: history | The oldest move to the leader's file");
+        let note = format!(
+            "{name}{suffix} | backbone: history | The oldest move to the leader's file; if that cannot take them, they are deleted at twice the limit"
+        );
         describe(&note, &number(value))
     };
     Some([
@@ -251,6 +252,7 @@ fn number(expression: &str) -> String {
             format!("{count} KiB")
         }
         [count, "<<", "20"] if digits(count) => format!("{count} MiB"),
+        [count, "<<", "30"] if digits(count) => format!("{count} GiB"),
         [count, "*", cores, ..] if cores.starts_with("available_parallelism") => {
             format!("{count} per core")
         }

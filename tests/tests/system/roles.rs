@@ -57,6 +57,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (MODERATE, "start_recording stop_recording"),
     (READ_TENANT, "list_recordings get_recording list_recording_policies"),
     (OPERATE_TENANT, "link_recording verify_recording export_recording remove_recording set_recording_policy"),
+    (OPERATE_TENANT, "create_share revoke_share"),
+    (READ_TENANT, "list_shares"),
     (READ, "list_recording_stores"),
     (ADMINISTER, "set_recording_store remove_recording_store move_recording scan_recordings"),
     (OPERATE_TENANT, "add_restream remove_restream"),
@@ -189,6 +191,13 @@ async fn check_tenants(world: &World, operation: &Operation, is_for_apps: bool) 
     });
     let object = match collection {
         "/api/v1/classes" => world.class().await,
+        "/api/v1/shares" => {
+            let mut call = world.operations["create_share"].call(true);
+            call.body = json!({"class": world.class().await["id"]});
+            let own = Some(world.tokens["app"].as_str());
+            assert_eq!(call.send(&world.controller, foreign).await.status, 404);
+            call.send(&world.controller, own).await.json()
+        }
         // Only an edge adds one. web/client/test/slides.test.mjs has this check.
         "/api/v1/decks" => return,
         _ => world.create(&creation.expect("a creation").id).await,

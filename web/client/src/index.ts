@@ -15,7 +15,7 @@ export { MAX_QUEUED, MAX_QUEUED_BYTES } from "./outbox.js";
 export type { Presence } from "./presence.js";
 export { isEarly, isFinal, isFull, startTime } from "./refusals.js";
 export { replay, Replay, type Download, type ReplayEvent, type ReplayOptions, type ReplayPhase, type ReplayViewer } from "./replay.js";
-export { listRecordings, type Recording, type RecordingsOptions } from "./replay/files.js";
+export { listRecordings, openShare, type Recording, type RecordingsOptions, type Share } from "./replay/files.js";
 export type { Outline } from "./replay/manifest.js";
 export { RoomAdmin, type Applied, type Participant, type Permissions, type RoomAdminOptions } from "./room-admin.js";
 export { CAMERA, openAvailableMedia, openMedia, type AvailableMedia } from "./media/devices.js";

@@ -23,7 +23,7 @@ export interface RoomInfo {
   next_class_is_due?: boolean;
   /** The ID of the recording in progress. */
   recording: string | null;
-  /** No edge is known to record it now. */
+  /** No edge is known to record it now, or one of its streams. */
   recording_interrupted: boolean;
   /** Newcomers get HLS from the room's CDN. */
   cdn: boolean;
@@ -36,6 +36,8 @@ export interface Topology { nodes: NodeInfo[]; links: LinkInfo[] }
 
 /** The user's token, if the page's address has one; open rooms need none. */
 export const userToken = new URLSearchParams(location.search).get("token");
+/** The token of a share, with which the page only replays. */
+export const share = new URLSearchParams(location.search).get("share");
 export const withToken = (url: string) =>
   userToken ? `${url}${url.includes("?") ? "&" : "?"}token=${encodeURIComponent(userToken)}` : url;
 

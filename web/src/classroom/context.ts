@@ -1,7 +1,7 @@
 // What the parts of a lesson share.
 
 import type { DeviceState, Status } from "../../client/src/classroom";
-import { type Client, isEarly, isFinal, isFull, type Message, type Presence, type Replay } from "../../client/src/index";
+import { type Client, isEarly, isFinal, isFull, type Message, type Presence, type Replay, type Share } from "../../client/src/index";
 import { byId } from "../shared/dom";
 import type { Group } from "./breakout";
 import type { AppUsers } from "./app-users";
@@ -21,6 +21,8 @@ export interface PublishOptions {
 export interface LessonContext {
   /** The recording that is shown instead of the live room. Then `state`, `present`, `roster` and `streams` are the recorded ones. */
   readonly replay: Replay | null;
+  /** The terms of the share that the page was opened with. */
+  readonly share: Share | null;
   /** The moment that is shown, in Unix ms. */
   readonly now: number;
   /** The state with this member's unconfirmed changes; and that without the strokes. */

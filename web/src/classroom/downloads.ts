@@ -5,7 +5,7 @@ import { listRecordings, type Recording, type RecordingsOptions, type Replay } f
 import { after, type Cancel } from "../../client/src/timers";
 import { byId, h } from "../shared/dom";
 import { updateKeyed } from "../shared/keyed";
-import { userToken, withToken } from "./api";
+import { share, userToken, withToken } from "./api";
 import { isOfGroup } from "./breakout";
 import { clock } from "./clock";
 import type { LessonContext } from "./context";
@@ -44,7 +44,7 @@ export class Downloads {
     const [files, outline] = await Promise.all([replay.downloads(), replay.outline().catch(() => null)]);
     const members = [...replay.state.keys()].flatMap((key) => /^longspan\.name\/(.*)/.exec(key)?.[1] ?? []);
     const nameOf = (stream: string) => this.lesson.nameOf(members.find((member) => streamOf(member) === stream) ?? stream);
-    const links = files.filter(({ stream }) => !isOfGroup(stream ?? "")).flatMap(({ stream, start, end, url, track, compatible }) => {
+    const links = files.filter(({ stream }) => (stream === null ? this.lesson.share?.chat !== false : !isOfGroup(stream))).flatMap(({ stream, start, end, url, track, compatible }) => {
       const text = stream === null ? t("chatText") : track ? t("audioOf", nameOf(stream), track) : t("videoOf", nameOf(stream));
       const link = { text, detail: `${clock(start - replay.start)}–${clock(end - replay.start)}`, href: url, isDownload: true };
       if (!compatible) return link;
@@ -104,7 +104,7 @@ export class Downloads {
 
   private draw({ url, export: status }: Pick<Recording, "url" | "export">): void {
     const { state = "none", percent = 0, bytes = 0, problem = null } = status ?? {};
-    const mayExport = userToken === null || isRoomAdmin(userToken);
+    const mayExport = userToken === null ? share === null : isRoomAdmin(userToken);
     const isUnderWay = state === "waiting" || state === "running";
     updateKeyed(this.row, !status && !mayExport ? [] : [
       state === "ready" ? h("a", { href: new URL("lesson.mp4", url).href, download: true, target: "_blank" }, t("wholeClass")) : h("span", { class: "name" }, t("wholeClass")),

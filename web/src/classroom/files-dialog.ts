@@ -16,7 +16,7 @@ export const listOf = (links: FileLink[]) => h("ul", { class: "people" }, ...lin
 /** Why a recording cannot be listed or played. */
 export function replayProblem({ code, message }: LongspanError): string {
   if (code === "unknown_recording") return t("replay.unknown");
-  return code === "forbidden" || code.startsWith("token_") ? t("replay.denied") : t("replay.failed", failureText({ code, message }));
+  return /^(forbidden$|token_|link_)/.test(code) ? t("replay.denied") : t("replay.failed", failureText({ code, message }));
 }
 
 /** Opens the dialog at once, and fills it when the links have arrived. */

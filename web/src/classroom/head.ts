@@ -4,12 +4,12 @@ import { offerEarly } from "../../client/src/media/early-offer";
 import { endpoint } from "../../client/src/media/signalling";
 import { peekPrefetched, prefetch } from "../shared/prefetch";
 import { addressOf } from "./address";
-import { bestEdgesUrl, edgesUrl, type RoomInfo, roomUrl, userToken } from "./api";
+import { bestEdgesUrl, edgesUrl, type RoomInfo, roomUrl, share, userToken } from "./api";
 import { audienceTransport } from "./audience";
 import { mainScript, page } from "./early";
 
 const address = addressOf(location.href);
-if (address) {
+if (address && !share) {
   const { edge, room } = address;
   prefetch([edgesUrl(edge), bestEdgesUrl(edge, room), roomUrl(edge, room)]);
   // The browser takes some time to load its WebRTC stack.

@@ -4,7 +4,7 @@
 // A hidden page gets no animation frames, so only `draw` waits for one. Every other effect of a message is in `update`.
 
 import * as schema from "../../client/src/classroom";
-import { type Client, connect, type Ev, isEarly, isFinal, isFull, type LongspanError, type Message, type Presence, type Replay, type ReplayEvent, RoomAdmin, startTime } from "../../client/src/index";
+import { type Client, connect, type Ev, isEarly, isFinal, isFull, type LongspanError, type Message, type Presence, type Replay, type ReplayEvent, RoomAdmin, type Share, startTime } from "../../client/src/index";
 import { TOTALS } from "../../client/src/wire";
 import { byId, element, update } from "../shared/dom";
 import { holdsFocus } from "../shared/focus";
@@ -52,6 +52,7 @@ export class Lesson implements LessonContext {
   log = "";
   group: Group | null = null;
   replay: Replay | null = null;
+  share: Share | null = null;
   present = NOBODY;
   roster = new Map<string, schema.Status>();
   streams: ReadonlyMap<string, string> = new Map();

@@ -47,7 +47,7 @@ const onController = address === null;
 const adminToken = onController ? tokens.token() : null;
 byId("room-name").textContent = titleIn(api.userToken ?? "", address?.room ?? "Longspan");
 byId("dashboard").hidden = !onController;
-if (address) Object.assign(byId("check"), { hidden: false, href: api.withToken(`${address.edge}/check/${encodeURIComponent(address.room)}`) });
+if (address && !api.share) Object.assign(byId("check"), { hidden: false, href: api.withToken(`${address.edge}/check/${encodeURIComponent(address.room)}`) });
 setUpLayout();
 expand("diagnostics", onController);
 
@@ -83,11 +83,12 @@ const studio = new Studio(lesson, {
   live: () => { stage.muted = false; },
 });
 const own = new OwnConnection({ watched: () => stage.qualities, sent: () => studio.stats(), isActive: () => !isOver() && lesson.refusal === null });
-const source = () => ({ urls: edges.size > 0 || !address ? urls() : [address.edge], room: address?.room ?? ui.room.value, ...(api.userToken && { token: api.userToken }) });
+const source = () => ({ urls: edges.size > 0 || !address ? urls() : [address.edge], room: address?.room ?? ui.room.value, ...(api.userToken && { token: api.userToken }), ...(api.share && { share: api.share }) });
 const recordings = new Recordings(lesson, source);
 const replays = new Replays(lesson, source, {
   jumped: () => { leavers = new Leavers(); },
   silenced: () => { stage.muted = true; },
+  hasSeveral: () => recordings.showList(),
 });
 
 /** The room has ended, or this user was removed from it or has no valid link, or the page only replays it. */
@@ -144,7 +145,7 @@ async function refresh(): Promise<void> {
     // Any edge lists all of them; the one that served the page may be lost.
     const [listed] = await Promise.all([
       api.edges(address.edge).catch(() => api.edges((edgeInUse() ?? edges.get(selector.current() ?? ""))?.http ?? address.edge)),
-      local.update(api.bestEdgesUrl(address.edge, address.room), performance.now()),
+      api.share ?? local.update(api.bestEdgesUrl(address.edge, address.room), performance.now()),
     ]);
     edges.update(local.found ? [{ ...local.found, current: false }, ...listed] : listed);
   }
@@ -208,7 +209,7 @@ function setRoom(update: api.RoomInfo): void {
 
 /** Starts with the room that head.ts has requested, a round trip before its first event. */
 async function start(): Promise<void> {
-  const [first] = await Promise.all([address && api.room(address.edge, address.room).catch(() => null), loop()]);
+  const [first] = await Promise.all([address && !api.share ? api.room(address.edge, address.room).catch(() => null) : null, loop()]);
   if (first?.edge === ui.edge.value && events && !room) setRoom(first);
 }
 
@@ -261,7 +262,7 @@ function show(): void {
     streams, ...codecLimits(known?.streams ?? [], via), group, stage: speakers, programme: ui.stream.value || null, isHere, me: replay ? [] : lesson.names, nameOf,
     isPublishing: studio.isLive, audience, isMultiplexed: order.every((url) => url.startsWith("https:")),
   });
-  const title = (!replay && known?.class?.title) || titleIn(api.userToken ?? "", ui.room.value);
+  const title = lesson.share?.title || (!replay && known?.class?.title) || titleIn(api.userToken ?? "", ui.room.value);
   document.title = ui.room.value ? `${title} · Longspan` : "Longspan";
   if (!onController && ui.room.value && byId("room-name").textContent !== title) byId("room-name").textContent = title;
   if (order.length > 0) studio.use(order);

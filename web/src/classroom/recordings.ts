@@ -29,7 +29,11 @@ export class Recordings {
       if (!this.isRecording) return void this.record(true);
       offer(t("stopRecordingTitle"), t("stopRecordingHint"), [{ id: "stop-recording", text: t("stopRecordingNow"), isDangerous: true, run: () => this.record(false) }]);
     });
-    byId("list").addEventListener("click", () => void showFiles(t("recordings"), listRecordings(source()).then((all) => all.map((it) => this.linkTo(it)))));
+    byId("list").addEventListener("click", () => this.showList());
+  }
+
+  showList(): void {
+    void showFiles(t("recordings"), listRecordings(this.source()).then((all) => all.map((it) => this.linkTo(it))));
   }
 
   /** `recording`: the ID of the one in progress; undefined while the room is not known. */

@@ -1,10 +1,11 @@
 // When the page shows a recording: because its URL names one, or because a member of the live room has rewound.
 
 import { breakoutOf } from "../../client/src/classroom";
-import { type LongspanError, type RecordingsOptions, replay, type Replay, type ReplayEvent } from "../../client/src/index";
+import { type LongspanError, openShare, type RecordingsOptions, replay, type Replay, type ReplayEvent } from "../../client/src/index";
 import { byId, element, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { alertHere } from "./alert";
+import { share } from "./api";
 import { dateOf, replayProblem } from "./files-dialog";
 import { icon } from "./icons";
 import type { Lesson } from "./lesson";
@@ -21,10 +22,12 @@ export interface ReplayEvents {
   jumped(): void;
   /** The browser's autoplay policy has muted the replay. */
   silenced(): void;
+  /** The page's share leads to several recordings, and its address names none. */
+  hasSeveral(): void;
 }
 
 export class Replays {
-  private readonly wanted = new URLSearchParams(location.search).get("replay");
+  private readonly wanted = new URLSearchParams(location.search).get("replay") ?? (share && "latest");
   /** Whether the page only replays, and does not join the room. */
   isOnly = false;
   private readonly bar: ReplayBar;
@@ -43,6 +46,7 @@ export class Replays {
   openFromUrl(): void {
     this.isOnly = Boolean(this.wanted);
     if (!this.wanted) return;
+    if (share) void this.loadShare(share);
     const { id, offset, rate } = firstPosition(this.wanted);
     const opened = this.open(id, offset);
     opened.rate = rate;
@@ -68,6 +72,18 @@ export class Replays {
     if (start) byId("replayed").textContent = t("replayOf", dateOf(start));
     lesson.failure = this.failure && replayProblem(this.failure);
     this.bar.draw();
+  }
+
+  /** The edge enforces the terms. The page only hides what they exclude. */
+  private async loadShare(token: string): Promise<void> {
+    // The replay says why a share does not open.
+    const terms = this.lesson.share = await openShare({ ...this.source(), share: token }).catch(() => null);
+    if (!terms) return;
+    byId("download").hidden = !terms.download;
+    if (!terms.chat) byId("tab-hands").click();
+    byId("tab-chat").hidden = !terms.chat;
+    this.lesson.update();
+    if (terms.recordings.length > 1 && this.wanted === "latest") this.events.hasSeveral();
   }
 
   private open(id: string | undefined, offset: number): Replay {

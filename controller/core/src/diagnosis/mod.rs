@@ -53,6 +53,20 @@ enum Media {
     Both,
     Audio,
     Video,
+    /// Audio and video, each for at most its own time in ms.
+    Each([u64; 2]),
+}
+
+impl Finding {
+    /// How long it interrupted audio, and video.
+    fn lacked_ms(&self) -> [u64; 2] {
+        match self.media {
+            Media::Both => [self.lost_ms; 2],
+            Media::Audio => [self.lost_ms, 0],
+            Media::Video => [0, self.lost_ms],
+            Media::Each(tracks_ms) => tracks_ms.map(|track_ms| track_ms.min(self.lost_ms)),
+        }
+    }
 }
 
 /// The longest finding of the culprit that interrupted most, with the span of all of that culprit's.

@@ -14,9 +14,7 @@ use longspan_telemetry::{Failover, Feed, Link, Node, STALL_MS, Session};
 
 use super::{
     Finding, Media,
-    describe::{
-        Describe, gap_ms, is_full, is_noticed, is_stopped, link_state, lost_ms, name, seconds,
-    },
+    describe::{Describe, gap_ms, is_full, is_noticed, is_stopped, link_state, name, seconds},
     index::{Index, Pair, Seen, hops, is_near, overlap_ms, rows},
     outage::outages,
 };
@@ -49,14 +47,7 @@ fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
     let mut all = publisher_ends(index, key.1);
     let mut stall = LastStall::default();
     for (at, feed) in feeds.iter().enumerate() {
-        let expected_ms = usual_age_ms.saturating_add(stall.waited_ms);
-        let late_ms = Some(feed.age_ms.saturating_sub(expected_ms)).filter(|it| *it > LATE_MS);
-        let dropped_ms = match u64::from(lost_ms(feed)) {
-            // Stored records of early releases count only groups.
-            0 if feed.dropped_groups > 0 && feed.playtimes() == [[0; 3]; 2] => STALL_MS,
-            lost_ms => (lost_ms.saturating_sub(stall.undropped_ms.into()))
-                .min(feed.span.end - feed.span.start),
-        };
+        let tracks_ms = interruptions_ms(feed, usual_age_ms, &stall);
         stall = stall.after(feed);
         let paths = feeds[at.saturating_sub(1)..=at]
             .iter()
@@ -65,7 +56,8 @@ fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
             index,
             feed,
             paths: paths.collect(),
-            lost_ms: u64::from(feed.stalled_ms.max(late_ms.unwrap_or(0))).max(dropped_ms),
+            lost_ms: tracks_ms[0].max(tracks_ms[1]),
+            tracks_ms,
         };
         let findings = span.explain();
         // A sender needs seconds to find that its link is full, so an interruption that continues is explained late.
@@ -86,24 +78,49 @@ fn findings<'a>(index: &Index<'a>, key: Pair<'a>) -> Vec<Finding> {
     all
 }
 
+/// How long audio, and video, was interrupted or late in one record.
+fn interruptions_ms(feed: &Seen<Feed>, usual_age_ms: u32, stall: &LastStall) -> [u64; 2] {
+    let expected_ms = usual_age_ms.saturating_add(stall.waited_ms);
+    let delay_ms = Some(feed.age_ms.saturating_sub(expected_ms)).filter(|ms| *ms > LATE_MS);
+    let playtimes = feed.playtimes();
+    // The age is the highest of both tracks, so it counts for both unless only one has missed the deadline.
+    let is_any_late = playtimes.iter().any(|[_, late_ms, _]| *late_ms > 0);
+    [0_usize, 1].map(|track| {
+        let [_, late_ms, lost_ms] = playtimes[track];
+        let delay_ms = delay_ms.filter(|_| late_ms > 0 || !is_any_late);
+        // Stored records of early releases count only groups.
+        let dropped_ms = if feed.dropped_groups > 0 && playtimes == [[0; 3]; 2] {
+            STALL_MS
+        } else {
+            u64::from(lost_ms.saturating_sub(stall.undropped_ms[track]))
+                .min(feed.span.end - feed.span.start)
+        };
+        u64::from(feed.stalled_ms.max(delay_ms.unwrap_or(0))).max(dropped_ms)
+    })
+}
+
 /// The stall before a record. Its frames arrive old or count as dropped only when it is over, which is no further interruption.
 #[derive(Default)]
 struct LastStall {
     waited_ms: u32,
-    /// The part for which no dropped frames have been counted yet.
-    undropped_ms: u32,
+    /// The part for which no dropped frames have been counted yet, of audio and of video.
+    undropped_ms: [u32; 2],
 }
 
 impl LastStall {
     fn after(self, feed: &Seen<Feed>) -> LastStall {
         let continues = u64::from(feed.first_stall_ms) + STALL_MS > feed.span.end - feed.span.start;
         let before = if continues { self } else { Self::default() };
-        let undropped_ms = before.undropped_ms.saturating_add(feed.stalled_ms);
+        let undropped_ms = |track: usize| {
+            let [_, _, lost_ms] = feed.playtimes()[track];
+            let stalled_ms = before.undropped_ms[track].saturating_add(feed.stalled_ms);
+            stalled_ms.saturating_sub(lost_ms)
+        };
         LastStall {
             waited_ms: before.waited_ms.saturating_add(feed.stalled_ms),
             undropped_ms: match i64::from(feed.last_stall_ms) < AFTERMATH_MS {
-                true => undropped_ms.saturating_sub(lost_ms(feed)),
-                false => 0,
+                true => [0, 1].map(undropped_ms),
+                false => [0; 2],
             },
         }
     }
@@ -163,6 +180,8 @@ struct Span<'i, 'a> {
     paths: Vec<&'a [String]>,
     /// How long the stream was interrupted or late.
     lost_ms: u64,
+    /// The same for audio, and for video.
+    tracks_ms: [u64; 2],
 }
 
 impl<'i, 'a> Span<'i, 'a> {
@@ -229,17 +248,13 @@ impl<'i, 'a> Span<'i, 'a> {
         time.filter(|_| 2 * u64::from(self.feed.stalled_ms) >= lost_ms)
     }
 
-    /// What an interruption of this length concerned.
+    /// What an interruption of this length concerned. The part that the stream's record does not show concerned both tracks.
     fn media(&self, lost_ms: u64) -> Media {
-        let lacks = |ms: u32| 2 * u64::from(ms.max(self.feed.stalled_ms)) >= lost_ms;
-        match (
-            lacks(self.feed.audio_lost_ms),
-            lacks(self.feed.video_lost_ms),
-        ) {
-            (true, false) => Media::Audio,
-            (false, true) => Media::Video,
-            _ => Media::Both,
+        if self.tracks_ms[0] == self.tracks_ms[1] {
+            return Media::Both;
         }
+        let unrecorded_ms = lost_ms.saturating_sub(self.lost_ms);
+        Media::Each(self.tracks_ms.map(|track_ms| track_ms + unrecorded_ms))
     }
 
     /// The interruption by a fault of `fault_ms` in a record of `span`. In the fault's aftermath only the stream's counts.

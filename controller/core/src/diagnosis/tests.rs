@@ -456,6 +456,20 @@ fn the_crash_of_a_viewers_edge_is_dated_by_its_link() {
 }
 
 #[test]
+fn a_crash_lasts_until_the_first_frame_of_the_viewers_next_session() {
+    // The second wait ends in the session's second record.
+    for (back_ms, row_ms) in [(17_000, 20_000), (19_000, 30_000)] {
+        let mut records = records(|at_ms, _, body| {
+            if let (Body::Session(session), true) = (body, at_ms == row_ms) {
+                session.first_frame_ms = 1_200;
+            }
+        });
+        crash(&mut records, "edge", 12_000, back_ms);
+        assert_eq!(verdict(&records).2, back_ms + 1_200 - 12_000);
+    }
+}
+
+#[test]
 fn a_viewer_whose_first_session_was_lost_in_a_crash_is_known_by_the_traffic_to_her_edge() {
     for (bytes, interrupted_ms) in [(100_000, 6_000), (0, 0)] {
         let mut records = records(|_, _, body| {
@@ -506,6 +520,24 @@ fn a_stall_in_several_records_counts_once() {
         Row::new(22_000, 15_000, None, moved),
     ));
     assert_eq!(verdict(&records).2, 15_000);
+}
+
+#[test]
+fn audio_and_video_on_a_narrow_link_each_lack_their_own_time() {
+    let records = records(|at_ms, _, body| match (body, at_ms) {
+        (Body::Feed(feed), 20_000) => {
+            (feed.stalled_ms, feed.first_stall_ms) = (5_900, 8_000);
+            (feed.audio_lost_ms, feed.video_lost_ms) = (3_000, 7_400);
+        }
+        // This audio was lost during the stalls of the previous record.
+        (Body::Feed(feed), 30_000) => (feed.stalled_ms, feed.audio_lost_ms) = (800, 1_900),
+        (Body::Link(link), _) => link.state = "policed".into(),
+        _ => {}
+    });
+    let mut assessment = Assessment::default();
+    assessment.add(&records);
+    let (class, _) = assessment.finish();
+    assert_eq!((class.without_audio_s, class.without_video_s), (6.7, 8.2));
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl<'a> Viewer<'a> {
             .iter()
             .map(|it| it.1)
             .chain(players.iter().map(|it| &*it.body().stream));
-        let (mut findings, mut interrupted_ms, mut lacked_ms) = (Vec::new(), 0, [0; 2]);
+        let (mut findings, mut interrupted_ms, mut lacked_ms) = (Vec::new(), 0, [0_u64; 2]);
         for stream in streams.collect::<BTreeSet<_>>() {
             let sessions: Vec<_> = sessions.iter().filter(|it| it.stream == stream).collect();
             let mut own = Vec::new();
@@ -88,14 +88,16 @@ impl<'a> Viewer<'a> {
                 .collect();
             own.extend(unexplained);
             interrupted_ms += own.iter().map(|it| it.lost_ms).sum::<u64>().max(frozen_ms);
-            for (at, spared) in [Media::Video, Media::Audio].into_iter().enumerate() {
+            for (at, longest_ms) in lacked_ms.iter_mut().enumerate() {
                 let mut arrivals = (feeds.iter().filter(|it| it.1 == stream))
                     .flat_map(|feed| rows(&index.feeds, *feed))
                     .map(|feed| feed.playtimes().map(|times| times != [0; 3]));
                 let is_absent =
                     arrivals.clone().any(|has| has[1 - at]) && !arrivals.any(|has| has[at]);
-                let lacked = own.iter().filter(|it| it.media != spared && !is_absent);
-                lacked_ms[at] = lacked_ms[at].max(lacked.map(|it| it.lost_ms).sum());
+                if !is_absent {
+                    let track_ms: u64 = own.iter().map(|finding| finding.lacked_ms()[at]).sum();
+                    *longest_ms = track_ms.max(*longest_ms);
+                }
             }
             lacked_ms[1] = lacked_ms[1].max(frozen_ms);
             findings.extend(own);
@@ -267,8 +269,9 @@ fn restart<'a>(
         _ => outage.time.start,
     };
     let later = playing().filter(|it| it.span.end > from_ms.max(recorded_ms + SEAM_MS));
+    let later: Vec<_> = later.copied().collect();
     let published = rows(&index.publishers, &*session.body().stream).last();
-    let to_ms = later.map(|it| it.span.start).min().unwrap_or_else(|| {
+    let to_ms = resumed_ms(&later).unwrap_or_else(|| {
         let ended = published.filter(|it| !it.end.is_empty());
         (outage.time.end).min(ended.map_or(u64::MAX, |it| it.span.end))
     });
@@ -286,6 +289,14 @@ fn restart<'a>(
         ),
         evidence: (outage.evidence().chain([session.evidence()])).collect(),
     })
+}
+
+/// When the earliest of these sessions got its first frame. An edge that has just started admits a viewer before it has the stream.
+fn resumed_ms(sessions: &[&Seen<Session>]) -> Option<u64> {
+    let first = sessions.iter().min_by_key(|session| session.span.start)?;
+    let own = (sessions.iter()).filter(|row| (row.node, row.id) == (first.node, first.id));
+    let waited_ms = own.map(|row| row.first_frame_ms).find(|ms| *ms > 0);
+    Some(first.span.start + u64::from(waited_ms.unwrap_or(0)))
 }
 
 /// Whether a viewer's first record follows a session that her edge had not recorded yet: she came right after its restart,

@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use longspan_clock::unix_ms;
-use longspan_proto::ids::RoomName;
+use longspan_proto::ids::{RoomName, Tenant};
 use longspan_store::archive::Query;
 
 use super::{
     Classes,
-    class::{Attendance, Class, Visitor},
+    class::{Attendance, Class, Label, Visitor},
 };
 use crate::{Error, events::RoomLogs};
 
@@ -28,6 +28,19 @@ impl Classes {
         };
         let ended_ms = class.end.as_ref().map_or(u64::MAX, |end| end.at_ms);
         Ok(Some(class.started_ms..ended_ms))
+    }
+
+    /// The room and the label of a class of this tenant, or of any, which may only be booked.
+    pub(crate) async fn locate(
+        &self,
+        id: &str,
+        tenant: Option<&Tenant>,
+    ) -> Result<(RoomName, Label), Error> {
+        let booking = self.bookings.read().await?.get(&id.to_owned()).cloned();
+        match booking.filter(|it| tenant.is_none_or(|own| *own == it.name().tenant)) {
+            Some(booking) => Ok((booking.name(), booking.label.clone())),
+            None => (self.find(id, tenant).await).map(|class| (class.name(), class.label())),
+        }
     }
 
     /// The times of a room's classes that an identity has attended.

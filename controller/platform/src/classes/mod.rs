@@ -147,7 +147,12 @@ impl Classes {
             node: controller.to_string(),
             reason: "it has not handed over its file of old classes".into(),
         };
-        Ok(missing.into_iter().map(view).collect())
+        let lost = self.all.lost_part(from_ms.unwrap_or(0)).await?;
+        let lost = lost.map(|controller| api::MissingRecords {
+            node: controller.to_string(),
+            reason: "its file of old classes was lost".into(),
+        });
+        Ok(missing.into_iter().map(view).chain(lost).collect())
     }
 
     /// One page of the impaired classes of a scope that started within a period, the worst first.

@@ -86,7 +86,8 @@ impl Decks {
         Ok(all.all().filter(|(_, deck)| deck.uses(Some(store))).count())
     }
 
-    /// The decks of a room, of a tenant, or all; by ID. `only_on`: those whose only copy is on this edge.
+    /// The decks of a room, of a tenant, or all; by ID. `only_on`: those whose only copy is on this edge, and
+    /// if it is drained, also those on it that still get a copy elsewhere.
     pub async fn list(
         &self,
         tenant: Option<&Tenant>,
@@ -100,6 +101,17 @@ impl Decks {
         let absent = self.cx.backbone.inspect(Absent::of).await?;
         let edges = self.board.edges(Edges::clone);
         let places = Places::new(&edges, std::iter::empty(), &absent, 0);
+        let mut held = Vec::new();
+        if let Some(own) = directory.as_deref()
+            && only_on.is_some_and(|edge| absent.drained.contains(edge))
+        {
+            for (id, deck) in self.all.read().await?.all() {
+                if deck.directories().contains(&own) {
+                    held.push((id.clone(), deck.clone()));
+                }
+            }
+        }
+        let pending = self.stores.pending_copies(held).await?;
         let all = self.all.read().await?;
         let found = match room {
             Some(room) => all.find(&room.to_string()),
@@ -110,7 +122,7 @@ impl Decks {
             directory
                 .as_ref()
                 .is_some_and(|it| all.contains(&it.as_str()))
-                && !places.has_other(&all, edge)
+                && (pending.contains(&deck.id) || !places.has_other(&all, edge))
         };
         let is_wanted =
             |deck: &Deck| deck.is_listed() && only_on.is_none_or(|edge| is_only_on(deck, edge));

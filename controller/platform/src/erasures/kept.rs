@@ -11,20 +11,22 @@ use crate::{Error, Services};
 const SHOWN_NAMES: usize = 20;
 
 /// After the erasure of a participant.
-const OF_PARTICIPANT: [(&str, &str); 3] = [
+const OF_PARTICIPANT: [(&str, &str); 2] = [
     (
         "stream_names",
         "the names of their streams, in the store until the room has been unused for an hour, and in longspan events",
-    ),
-    (
-        "recordings",
-        "their audio, video and messages in recordings; delete those with longspan recording rm",
     ),
     (
         "mentions",
         "what others have written about them, and messages that the application has sent",
     ),
 ];
+
+/// Unless the request includes those.
+const TAUGHT: (&str, &str) = (
+    "recordings",
+    "their audio and video in recordings of classes that they have taught; erase those with --streams",
+);
 
 /// After the removal of a room or a tenant. Deleting their [generations](crate::generations) at once would raise the floor
 /// above those that edges have just chosen in other rooms.
@@ -90,20 +92,33 @@ impl Services {
                 ),
             ];
             let live = live.into_iter().filter(|(.., names)| !names.is_empty());
-            found.extend(
-                live.map(|(kind, what, names)| (kind, format!("{}: {what}", list(&names)))),
-            );
-            found.extend(OF_PARTICIPANT.map(|(kind, detail)| (kind, detail.to_owned())));
-        } else {
-            found.push((OF_ROOMS.0, OF_ROOMS.1.to_owned()));
+            found.extend(live.map(|(kind, what, names)| KeptData {
+                kind: kind.into(),
+                detail: format!("{}: {what}", list(&names)),
+            }));
         }
-        found.extend(OF_ALL.map(|(kind, detail)| (kind, detail.to_owned())));
-        let kept = found.into_iter().map(|(kind, detail)| KeptData {
-            kind: kind.to_owned(),
-            detail,
-        });
-        Ok(kept.collect())
+        found.extend(always(scope));
+        Ok(found)
     }
+}
+
+/// What does not depend on the data.
+pub(super) fn always(scope: &Scope) -> Vec<KeptData> {
+    let mut all = match scope.identity {
+        Some(_) => Vec::from_iter(
+            (!scope.streams)
+                .then_some(TAUGHT)
+                .into_iter()
+                .chain(OF_PARTICIPANT),
+        ),
+        None => vec![OF_ROOMS],
+    };
+    all.extend(OF_ALL);
+    let kept = all.into_iter().map(|(kind, detail)| KeptData {
+        kind: kind.into(),
+        detail: detail.into(),
+    });
+    kept.collect()
 }
 
 fn list(names: &BTreeSet<String>) -> String {

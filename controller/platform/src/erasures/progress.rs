@@ -32,6 +32,9 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the first attempt waits for the archive.
 const HISTORY_TIME: Duration = Duration::from_millis(500);
 
+/// How long an attempt searches recordings.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
+
 /// Erasures that are applied together. A node reads its records once for all of them.
 const BATCH: usize = 64;
 
@@ -104,6 +107,7 @@ impl Services {
             erasure: Some(stored()?.view(id)),
             items: erased.items,
             kept: self.kept(scope, erased.connected).await?,
+            recordings: Vec::new(),
         })
     }
 
@@ -174,12 +178,46 @@ impl Services {
             }
         }
         for attempt in attempts {
-            if attempt.has_reached_late_edge(&targets) {
+            let has_late_edge = attempt.has_reached_late_edge(&targets);
+            if has_late_edge {
                 self.erase_logs(attempt, &targets, &[true]).await;
             }
             attempt.pending.history = self.history_left(attempt).await?;
+            if attempt.erasure.kind() == ErasureKind::Participant {
+                self.erase_in_recordings(attempt, has_late_edge).await?;
+            }
             self.store_progress(attempt).await?;
         }
+        Ok(())
+    }
+
+    /// Continues the search for the participant's recordings. An edge that is back may report one that it has made alone, so
+    /// the next attempt then begins again.
+    async fn erase_in_recordings(
+        &self,
+        attempt: &mut Attempt,
+        has_late_edge: bool,
+    ) -> Result<(), Error> {
+        let (id, Erasure { scope, pending, .. }) = (&attempt.id, &attempt.erasure);
+        let mut unsearched = match pending {
+            Some(before) if !has_late_edge => before.unsearched.clone(),
+            _ => Some(String::new()),
+        };
+        let mut obstacle = None;
+        if let Some(below) = unsearched.as_mut().filter(|_| !has_late_edge) {
+            let search = self.recordings.begin_erasure(id, scope, below);
+            match timeout(SEARCH_TIME, search).await {
+                Ok(Ok(true)) => unsearched = None,
+                Ok(Err(why)) if attempt.pending.history.is_none() => {
+                    obstacle = Some(why.to_string())
+                }
+                _ => {}
+            }
+        }
+        let is_searched = unsearched.is_some() && attempt.pending.history.is_none();
+        attempt.pending.recordings = (obstacle.or(self.recordings.erasure_left(id)?))
+            .or_else(|| is_searched.then(|| "they are being searched".into()));
+        attempt.pending.unsearched = unsearched;
         Ok(())
     }
 

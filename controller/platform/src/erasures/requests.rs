@@ -2,10 +2,10 @@
 
 use longspan_api::Erased;
 use longspan_core::state::{controls::resource::Control, query};
-use longspan_proto::ids::{Room, RoomName, Tenant};
+use longspan_proto::ids::RoomName;
 use longspan_store::{Author, Resource};
 
-use super::Scope;
+use super::{Scope, kept};
 use crate::{Error, Services};
 
 impl Services {
@@ -39,17 +39,22 @@ impl Services {
         })
     }
 
+    /// What [`erase_participant`](Services::erase_participant) would remove from recordings. It changes nothing.
+    pub async fn preview_erasure(&self, scope: Scope) -> Result<Erased, Error> {
+        self.tenants.get(&scope.tenant).await?;
+        Ok(Erased {
+            recordings: self.recordings.preview_erasure(&scope).await?,
+            kept: kept::always(&scope),
+            ..Erased::default()
+        })
+    }
+
     /// Erases one person's data in one room, or in all rooms of a tenant. The audit record does not name the person.
-    pub async fn erase_participant(
-        &self,
-        tenant: &Tenant,
-        room: Option<&Room>,
-        identity: &str,
-        author: &Author,
-    ) -> Result<Erased, Error> {
+    pub async fn erase_participant(&self, scope: Scope, author: &Author) -> Result<Erased, Error> {
+        let (tenant, room) = (&scope.tenant, scope.room.as_ref());
         let stored = self.cx.change(|tx| {
             self.tenants.require(tx, tenant)?;
-            let id = (self.erasures).plan(tx, Scope::now(tenant, room, Some(identity)))?;
+            let id = self.erasures.plan(tx, scope.clone())?;
             let place = room.map_or(tenant.to_string(), |room| format!("{tenant}/{room}"));
             let action = format!("erased by {id}");
             tx.audit(author, "participant", format!("in {place}"), &action);

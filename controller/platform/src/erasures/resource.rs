@@ -29,16 +29,20 @@ pub struct Scope {
     pub identity: Option<String>,
     /// Data from this time on stays, Unix ms.
     pub before_ms: u64,
+    /// Recordings lose the participant's streams even if she has taught.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub streams: bool,
 }
 
 impl Scope {
     /// Everything up to now.
-    pub(crate) fn now(tenant: &Tenant, room: Option<&Room>, identity: Option<&str>) -> Scope {
+    pub fn now(tenant: &Tenant, room: Option<&Room>, identity: Option<&str>) -> Scope {
         Scope {
             tenant: tenant.clone(),
             room: room.cloned(),
             identity: identity.map(str::to_owned),
             before_ms: unix_ms() + MARGIN_MS,
+            streams: false,
         }
     }
 
@@ -88,6 +92,12 @@ pub(super) struct Pending {
     /// Why history or recordings are left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
+    /// Why recordings may still have the participant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recordings: Option<String>,
+    /// The recordings with a lower ID have yet to be searched for her. Empty: all recordings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsearched: Option<String>,
 }
 
 impl Resource for Erasure {
@@ -176,12 +186,15 @@ impl Erasure {
             groups,
             nodes,
             history,
+            recordings,
+            ..
         } = self.pending.clone().unwrap_or_default();
         let groups = (groups.into_iter()).map(|(group, why)| (format!("group {group}"), why));
         let nodes = (nodes.into_iter()).map(|(node, why)| (format!("node {node}"), why));
         let pending = groups
             .chain(nodes)
-            .chain(history.map(|why| ("history".into(), why)));
+            .chain(history.map(|why| ("history".into(), why)))
+            .chain(recordings.map(|why| ("recordings".into(), why)));
         api::Erasure {
             id: id.to_owned(),
             kind: self.kind(),

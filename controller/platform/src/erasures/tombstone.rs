@@ -53,6 +53,7 @@ impl Tombstone {
             room: self.room.clone(),
             identity: identity.map(str::to_owned),
             before_ms: self.before_ms,
+            streams: false,
         }
     }
 }

@@ -45,6 +45,16 @@ impl Recording {
                     .or_insert(Confirmation::Awaited);
             }
         }
+        // Its recorders have seen only their side of a partition, and the users on the other side may have left since.
+        if let Some(outage) = self.progress.outage.as_mut()
+            && has_ended
+            && !std::mem::replace(&mut outage.has_asked_edges, true)
+        {
+            for (id, _) in edges.iter().filter(|(_, edge)| !edge.is_lost) {
+                let known = self.progress.confirmations.entry(id.clone());
+                known.or_insert(Confirmation::Awaited);
+            }
+        }
         for id in Vec::from_iter(self.awaited().cloned()) {
             let edge = edges.get(&id);
             let status = edge

@@ -30,6 +30,7 @@ const REPEAT: Duration = Duration::from_hours(6);
 /// The recordings that are read at once.
 const PAGE: usize = 1_000;
 /// A sweep waits while this many have a job for a copy. So one disk's recordings do not take all jobs of an edge.
+// limit: recordings, or decks, that a sweep copies at once | backbone: none | The others wait
 const COPYING: usize = 32;
 
 /// A recording or a deck.

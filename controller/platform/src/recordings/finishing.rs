@@ -75,6 +75,10 @@ impl Recording {
             return;
         };
         let withheld = self.withheld();
+        let has_erased = self.note_erased(&summary, now_ms);
+        if has_erased && summary.is_empty && self.progress.failure.is_none() {
+            return self.delete(now_ms);
+        }
         let is_confirmed = !self.progress.needs_finish && self.forget_given();
         let it = &mut self.progress;
         for found in &summary.sequels {
@@ -102,7 +106,7 @@ impl Recording {
             .as_mut()
             .is_some_and(|it| !std::mem::replace(&mut it.has_published, true));
         it.worker.take_if(|_| is_done);
-        it.finished += u32::from(is_new);
+        it.finished += u32::from(is_new || has_erased);
         if summary.is_empty || (withheld.is_some() && summary.streams == 0) {
             self.fail(facts, why_empty);
         } else if is_new && (it.failure.take().is_some() || it.finished == 1) {

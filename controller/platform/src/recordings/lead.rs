@@ -213,7 +213,8 @@ impl Feature for Recordings {
                     && control.recording.as_ref().is_some_and(|other| other != id) => {}
                 0 => {
                     control.recording = Some(id.clone());
-                    control.is_recording_interrupted = recording.progress.is_interrupted;
+                    control.is_recording_interrupted =
+                        recording.progress.is_interrupted || recording.progress.lacks_stream;
                 }
                 _ => drop(control.recording.take_if(|announced| announced == id)),
             }

@@ -4,8 +4,8 @@
 //! |---|---|---|
 //! | `Recording` | the [`Class`] is over, a request, a new residency, the start of the class that it has rehearsed, a second recording, [`MAX_MS`] | `Finishing` |
 //! | `Finishing` | the worker is done | `Stored` |
-//! | `Stored` | a late upload, a verification | `Finishing` |
-//! | any of these | a request, retention, an erasure | `Deleting` |
+//! | `Stored` | a late upload, a verification, the erasure of a participant | `Finishing` |
+//! | any of these | a request, retention, an erasure of its room or of all that it has | `Deleting` |
 //! | `Deleting` | the worker is done, or no edge has the directory | `Deleted` |
 
 use longspan_api::RoomEventType;
@@ -64,6 +64,7 @@ impl Recording {
                 self.follow_directory(facts.edges);
                 self.progress.needs_finish |= self.follow_uploads(facts);
                 self.finish(facts);
+                self.advance_erasures(facts);
             }
             Phase::Deleting | Phase::Deleted => {
                 self.follow_uploads(facts);
@@ -205,6 +206,8 @@ impl Recording {
             self.progress.is_purged = self.progress.recorders.is_empty();
             self.progress.published.clear();
             self.progress.confirmations.clear();
+            self.progress.erasures.clear();
+            self.progress.people = None;
             self.progress.export = None;
             self.progress.egress = None;
             (self.progress.moving.iter_mut()).for_each(|other| other.unwanted_ms = now_ms);

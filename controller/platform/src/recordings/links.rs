@@ -7,7 +7,7 @@ use longspan_api::{RecordingLink, RecordingState};
 use longspan_clock::unix_ms;
 use longspan_core::state::jobs::RoomActivity;
 use longspan_proto::{
-    control::{FoundExport, FoundRecording},
+    control::{FoundExport, FoundRecording, FoundRecordings},
     ids::{NodeId, RoomName, Tenant},
     text::hex,
 };
@@ -47,12 +47,14 @@ impl From<Error> for LinkError {
 }
 
 /// Which of a room's recordings a user gets.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ReplayRights {
     /// Also one in progress.
     pub live: bool,
     /// Only those of the classes at these times; none: all.
     pub classes: Option<Vec<Range<u64>>>,
+    /// The ID of the share on which her links depend, and when that expires, Unix ms.
+    pub share: Option<(String, u64)>,
 }
 
 impl ReplayRights {
@@ -65,9 +67,10 @@ impl ReplayRights {
     }
 }
 
-fn sign(cipher: &Cipher, id: &str, expires_ms: u64) -> String {
+fn sign(cipher: &Cipher, id: &str, expires_ms: u64, share: Option<&str>) -> String {
     let key = &hmac::Key::new(hmac::HMAC_SHA256, &cipher.derive("replay links"));
-    let signed = format!("{id}.{}", expires_ms / 1_000);
+    let mut signed = format!("{id}.{}", expires_ms / 1_000);
+    signed.extend(share.map(|share| format!(".{share}")));
     format!(
         "{signed}.{}",
         hex(&hmac::sign(key, signed.as_bytes()).as_ref()[..16])
@@ -182,9 +185,11 @@ impl Recordings {
         recording: &Recording,
         room: &RoomActivity,
         edge: Option<&NodeId>,
+        share: Option<&(String, u64)>,
     ) -> Result<(RecordingLink, bool), Error> {
-        let expires_ms = expiry(recording, unix_ms());
-        let signed = sign(&self.cx.cipher().await?, &recording.id, expires_ms);
+        let expires_ms = expiry(recording, unix_ms()).min(share.map_or(u64::MAX, |it| it.1));
+        let share = share.map(|(id, _)| id.as_str());
+        let signed = sign(&self.cx.cipher().await?, &recording.id, expires_ms, share);
         let cdn = self.board.edges(|edges| cdn_url(recording, room, edges));
         let is_cdn = cdn.is_some();
         let direct = || {
@@ -216,6 +221,7 @@ impl Recordings {
                     .board
                     .settled_activity(&self.cx.backbone, &recording.name())
                     .await?,
+                None,
                 None,
             )
             .await?;
@@ -255,7 +261,10 @@ impl Recordings {
         );
         activity.cdn.take_if(|_| avoids_cdn);
         for recording in recordings {
-            match self.link(&recording, &activity, Some(edge)).await {
+            match self
+                .link(&recording, &activity, Some(edge), rights.share.as_ref())
+                .await
+            {
                 Ok((RecordingLink { url, expires_ms }, is_cdn)) => found.push(FoundRecording {
                     is_cdn,
                     export: (self
@@ -284,19 +293,25 @@ impl Recordings {
         edge: &NodeId,
         link: &str,
         is_damaged: bool,
-    ) -> Result<FoundRecording, LinkError> {
+    ) -> Result<FoundRecordings, LinkError> {
         let mut parts = link.split('.');
         let (id, expires_s) = (parts.next().unwrap_or_default(), parts.next());
         let expires_ms = expires_s
             .and_then(|it| it.parse::<u64>().ok()?.checked_mul(1_000))
             .unwrap_or(0);
         let cipher = self.cx.cipher().await?;
-        let expected = sign(&cipher, id, expires_ms);
+        // The last part is the signature.
+        let share = parts.next().filter(|_| parts.next().is_some());
+        let expected = sign(&cipher, id, expires_ms, share);
         if verify_slices_are_equal(link.as_bytes(), expected.as_bytes()).is_err() {
             return Err(Error::Refused("this link is invalid".into()).into());
         } else if expires_ms <= unix_ms() {
             return Err(LinkError::Expired);
         }
+        let share = match share {
+            Some(id) => Some(self.valid_share(id, None).await?.terms()),
+            None => None,
+        };
         let recording = match self.find(id, None).await {
             Ok(recording) if is_playable(&recording) => recording,
             Ok(_) | Err(Error::NotFound(_)) => {
@@ -344,18 +359,19 @@ impl Recordings {
                 .ok_or_else(why)
         })?;
         let bucket = bucket.map_err(Error::Unavailable)?;
-        Ok(FoundRecording {
+        let recordings = vec![FoundRecording {
             recording: Some(remote.unwrap_or_else(|| recording.stored(bucket.as_ref()))),
             state: recording.state().to_string(),
             url: String::new(),
             is_cdn: false,
             export: None,
             expires_ms,
-        })
+        }];
+        Ok(FoundRecordings { recordings, share })
     }
 }
 
-fn is_playable(recording: &Recording) -> bool {
+pub(super) fn is_playable(recording: &Recording) -> bool {
     let is_empty = recording.state() == RecordingState::Failed && recording.progress.finished > 0;
     recording.progress.deleted_ms == 0 && !recording.progress.recorders.is_empty() && !is_empty
 }

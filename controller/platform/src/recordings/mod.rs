@@ -6,13 +6,15 @@
 //! * `rules`: what edges need without a controller. `adoption`, `outage`: what they have done meanwhile.
 //! * `sequels`: what recorders have stored of the next class.
 //! * `policies`: settings. `only_copies`: which edge has the only copy.
-//! * `links`: what replays are requested with. `view`: for the operator API.
+//! * `links`: what replays are requested with. `shares`: lasting links to the replay page. `view`: for the operator API.
+//! * `erasing`: removes a participant.
 //! * `exporting`: as one file. `egress`: for LiveKit's API.
 
 mod adoption;
 mod confirmations;
 pub(crate) mod copying;
 mod egress;
+mod erasing;
 mod exporting;
 mod finishing;
 mod lead;
@@ -30,6 +32,7 @@ mod residencies;
 mod retention;
 mod rules;
 mod sequels;
+mod shares;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -59,6 +62,7 @@ use self::{
 pub use self::{
     links::{LinkError, ReplayRights},
     policies::Policy,
+    shares::{NewShare, Share, Subject},
 };
 use crate::{
     Error,
@@ -98,6 +102,7 @@ pub struct Recordings {
     pub(crate) stores: Stores,
     pub(crate) decks: Decks,
     receipts: Collection<Receipt>,
+    shares: Collection<Share>,
     /// The edges on which exports start in this round, by recording.
     next_exports: Arc<Mutex<BTreeMap<String, NodeId>>>,
 }
@@ -156,6 +161,7 @@ impl Recordings {
             policies: cx.leader.collection(),
             stores: stores.clone(),
             receipts: cx.leader.collection(),
+            shares: cx.leader.collection(),
             next_exports: Arc::default(),
         }
     }

@@ -1,5 +1,7 @@
 //! Which edge has the only copy of which recordings and decks.
 
+use std::collections::BTreeSet;
+
 use longspan_api as api;
 use longspan_proto::ids::NodeId;
 use longspan_store::archive::Query;
@@ -13,6 +15,8 @@ use crate::{
 
 /// The recordings that a warning names.
 const NAMED: usize = 5;
+/// The recordings that are checked for pending copies at once.
+const PAGE: usize = 1_000;
 
 impl Recording {
     /// `directory`: that of the edge, if it is known.
@@ -34,7 +38,8 @@ impl Recording {
 }
 
 impl Recordings {
-    /// One page of the recordings whose only copy is in an edge's directory or spool.
+    /// One page of the recordings whose only copy is in an edge's directory or spool. A running edge that is drained
+    /// also lists those of its directory that still get a copy elsewhere.
     pub async fn list_only_on(
         &self,
         edge: &NodeId,
@@ -46,9 +51,24 @@ impl Recordings {
         let edges = self.board.edges(Edges::clone);
         let absent = self.cx.backbone.inspect(Absent::of).await?;
         let places = Places::new(&edges, std::iter::empty(), &absent, 0);
-        let is_wanted = |recording: &Recording| recording.is_only_on(edge, directory, &places);
+        let own = directory.filter(|id| !is_shared(id, edge, &edges));
+        let (mut pending, mut rest) = (BTreeSet::new(), query.clone());
+        while let Some(own) = own
+            && absent.drained.contains(edge)
+            && pending.len() <= limit
+        {
+            let is_held = |recording: &Recording| recording.directories().contains(&own);
+            let held = self.all.list(rest.clone(), PAGE, is_held).await?;
+            let next = held.get(PAGE - 1).map(|(id, _)| id.clone());
+            pending.extend(self.stores.pending_copies(held).await?);
+            let Some(next) = next else { break };
+            rest.below = next;
+        }
+        let is_wanted = |recording: &Recording| {
+            pending.contains(&recording.id) || recording.is_only_on(edge, directory, &places)
+        };
         // The database has to be searched whole, so it is left out where it cannot have any.
-        let page = match directory.filter(|id| !is_shared(id, edge, &edges)) {
+        let page = match own {
             Some(_) => self.all.list(query, limit + 1, is_wanted).await?,
             None => (self.all.read().await?.all().rev())
                 .filter(|(id, recording)| {

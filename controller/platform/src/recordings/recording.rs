@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::{RecordingState, RoomEventType};
 use longspan_proto::{
-    control::Publication,
+    control::{People, Publication, RecordingErasure},
     ids::{NodeId, Room, RoomName, Tenant},
 };
 use longspan_store::{
@@ -220,6 +220,15 @@ pub struct Progress {
     /// No edge is known to record it now.
     #[serde(skip_serializing_if = "is_default")]
     pub is_interrupted: bool,
+    /// The room has a stream that no recorder stores now.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lacks_stream: bool,
+    /// Who appears in it, as of its last finish; none: anybody may.
+    #[serde(skip_serializing_if = "is_default")]
+    pub people: Option<Box<People>>,
+    /// The participants whom a copy or a spool may still have.
+    #[serde(skip_serializing_if = "is_default")]
+    pub erasures: Vec<Erasing>,
     /// What it must have. Cleared once it is complete; its merged index has it, too.
     #[serde(skip_serializing_if = "is_default")]
     pub published: Vec<Published>,
@@ -261,6 +270,18 @@ pub struct Progress {
     pub follows: Option<String>,
 }
 
+/// An erasure that concerns a recording.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Erasing {
+    /// What edges are told.
+    pub erasure: RecordingErasure,
+    /// A finish has been requested for it.
+    pub is_requested: bool,
+    /// When the first one applied it.
+    pub applied_ms: u64,
+}
+
 /// A recording that a finish has written beside this one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -293,6 +314,9 @@ pub struct Outage {
     pub awaited_until_ms: u64,
     /// The recorders that have reported, and whether each has followed the room all the time.
     pub reports: BTreeMap<NodeId, bool>,
+    /// All edges in reach have been asked what was published there.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_asked_edges: bool,
 }
 
 /// A recording as one MP4 file.
@@ -467,6 +491,7 @@ impl Recording {
             || it.is_displaced
             || !it.events.is_empty()
             || it.moving.is_some()
+            || !it.erasures.is_empty()
             || it.copies.has_work()
             || (it.deleted_ms > 0 && !it.copies.is_empty())
             || it.sequels.values().any(|it| !it.is_listed)

@@ -4,7 +4,7 @@ use longspan_clock::unix_ms;
 
 use super::{
     Recordings,
-    recording::{Progress, Recorder, Recording},
+    recording::{Erasing, Progress, Recorder, Recording},
     recovery::created_ms,
 };
 use crate::{Error, jobs::WORKING};
@@ -30,6 +30,10 @@ impl Recording {
                     directory: own.progress.directory.clone(),
                     recorders: own.progress.recorders.iter().map(done).collect(),
                     keep_ms: own.progress.keep_ms,
+                    erasures: Vec::from_iter(own.progress.erasures.iter().map(|it| Erasing {
+                        erasure: it.erasure.clone(),
+                        ..Erasing::default()
+                    })),
                     is_packed: true,
                     follows: Some(own.id.clone()),
                     ..Progress::default()

@@ -99,6 +99,7 @@ impl Recording {
             let task = Task::Finish(StoredRecording {
                 published: Vec::from_iter(it.published.iter().map(|it| it.publication.clone())),
                 verifies: it.verified_ms > 0,
+                erasures: self.due_erasures(),
                 ..stored.clone()
             });
             job(&worker.edge, self.job_id("finish", worker.since_ms), task)

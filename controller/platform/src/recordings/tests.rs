@@ -24,7 +24,9 @@ use longspan_store::decode;
 
 mod confirmations;
 mod ephemeral;
+mod erasures;
 mod outages;
+mod reception;
 
 const STEP_MS: u64 = 500;
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -39,6 +41,8 @@ struct World {
     finished: StoredRecording,
     /// What each finish reports.
     summary: RecordingSummary,
+    /// The edges that do not get the stream `teacher`.
+    deprived: BTreeSet<NodeId>,
 }
 
 impl World {
@@ -57,6 +61,7 @@ impl World {
             recording: decode(stored).unwrap(),
             finished: StoredRecording::default(),
             summary: RecordingSummary::default(),
+            deprived: BTreeSet::new(),
         }
     }
 
@@ -86,6 +91,7 @@ impl World {
                         id: job.id.clone(),
                         is_done: !matches!(&job.task, Some(Task::Record(it)) if it.ended_ms == 0),
                         summary: Some(self.summary.clone()),
+                        unreceived: Vec::from_iter(self.deprived.get(id).map(|_| "teacher".into())),
                         ..JobStatus::default()
                     });
                 let report = edge.report.insert(JobStatuses::default());

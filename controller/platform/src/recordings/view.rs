@@ -23,6 +23,10 @@ pub fn problems(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Ve
             (false, _) => error,
         };
         problems.extend(error.map(|why| format!("{}: {why}", recorder.edge)));
+        if let Some(status) = status.filter(|it| !is_lost && !it.unreceived.is_empty()) {
+            let streams = status.unreceived.join(", ");
+            problems.push(format!("{}: it does not receive {streams}", recorder.edge));
+        }
     }
     if it.ended_ms == 0
         && room.published_ms.is_none()

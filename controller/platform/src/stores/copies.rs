@@ -18,8 +18,10 @@ use super::{
 use crate::jobs::placement::{Edge, Edges};
 
 /// A copy leaves this much of a disk to spools and new recordings, in bytes.
+// limit: disk space that copies of recordings and decks leave free | node: none | The copy goes to another edge, or waits
 const RESERVE: u64 = 2 << 30;
 /// Copies that are to be deleted wait for their edges. No further one is made while there are this many.
+// limit: copies of one recording or deck, with those that wait for deletion | backbone: none | No further one is made until one is deleted
 const MOST: usize = 8;
 
 /// The directories that have a recording or deck, other than its home.
@@ -94,6 +96,11 @@ impl Copies {
     /// Whether an edge has a job for one.
     pub fn has_work(&self) -> bool {
         self.0.iter().any(|it| it.worker.is_some())
+    }
+
+    /// Whether an edge has a job to write one.
+    pub fn is_being_written(&self) -> bool {
+        (self.0.iter()).any(|copy| copy.worker.is_some() && copy.unwanted_ms == 0)
     }
 
     /// Whether one may have something that this version no longer has.

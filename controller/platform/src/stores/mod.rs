@@ -1,12 +1,13 @@
 //! Where recordings and decks are kept: in buckets, or in the edges' directories.
 //!
 //! * `store`: a bucket's settings; `changes`: sets and removes them; `directories`; [`moves`]: from one place to another.
-//! * [`places`]: which directories last; [`copies`]: keeps two of them.
+//! * [`places`]: which directories last; [`copies`]: keeps two of them; `pending`: what still gets a copy.
 
 mod changes;
 pub mod copies;
 mod directories;
 pub mod moves;
+mod pending;
 pub mod places;
 mod store;
 

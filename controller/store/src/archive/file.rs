@@ -177,6 +177,11 @@ impl HistoryFile {
         self.with(creates, write).await
     }
 
+    /// Creates the file without rows.
+    pub(super) async fn create(&self) -> Result<(), Error> {
+        self.with(true, |_| Ok(())).await
+    }
+
     /// Deletes the file, which has no rows.
     pub(super) fn remove(&self) {
         let mut opened = self.opened.lock();

@@ -31,6 +31,18 @@ impl<R: Historic> Shelf<R> {
         Ok(missing.collect())
     }
 
+    /// This controller, if it has lost a file with rows that end at or after this time.
+    pub async fn lost_part(&self, from_ms: u64) -> Result<Option<NodeId>, Error> {
+        let (file, parts) = (&self.shared.file, self.shared.parts.read().await?);
+        let lost_ms = parts.get(&file.owner).and_then(|part| match file.bytes() {
+            Some(_) => part.lost_ms.get(R::KIND).copied(),
+            None => part.until_ms.get(R::KIND).copied(),
+        });
+        Ok(lost_ms
+            .is_some_and(|ms| ms >= from_ms)
+            .then(|| file.owner.clone()))
+    }
+
     /// A page of IDs and values from the file. A value of a newer version is none.
     pub(super) async fn filed(
         &self,
@@ -70,6 +82,19 @@ impl<R: Historic> Shelf<R> {
                     rows.push(row(value.columns(id), R::key(id), &**value));
                     moved.push((id.clone(), table.revision(id)?));
                 }
+            }
+            if file.bytes().is_none() {
+                // A new file must not hide that an earlier one was lost.
+                let noted = self.shared.leader.transact(|tx| {
+                    let Some(mut part) = parts.get(tx, &file.owner)? else {
+                        return Ok(());
+                    };
+                    part.lost_ms.clone_from(&part.until_ms);
+                    parts.put(tx, &file.owner, &part)
+                });
+                noted.await?;
+                // Before the announcement, so that a file that cannot be created does not count as lost.
+                file.create().await?;
             }
             let announced = self.shared.leader.transact(|tx| {
                 let part = parts.get(tx, &file.owner)?.unwrap_or_default();

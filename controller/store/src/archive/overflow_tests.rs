@@ -99,6 +99,21 @@ async fn the_next_leader_names_the_missing_part_and_ends_no_erasure_without_it()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_names_its_deleted_file_also_after_it_has_begun_another() {
+    let (world, _) = overflowed().await;
+    let lost = async |from_ms: u64| world.lessons.lost_part(from_ms).await.unwrap();
+    assert_eq!(lost(0).await, None);
+    fs::remove_file(world.data.path().join("one")).unwrap();
+    let owner: NodeId = "one".parse().unwrap();
+    assert_eq!(lost(156).await, Some(owner.clone()));
+    let later = Vec::from_iter((201..=300).map(|at_ms| Lesson::new("a", "x", at_ms)));
+    world.save(&later).await;
+    world.archive.trim().await.unwrap();
+    assert!(world.file().bytes().is_some());
+    assert_eq!((lost(156).await, lost(157).await), (Some(owner), None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_file_of_version_1_opens() {
     let (world, all) = overflowed().await;
     let (mut file, packed) = (Vec::new(), include_bytes!("history-v1.redb.gz"));
@@ -119,6 +134,7 @@ async fn without_a_file_the_largest_tenant_loses_its_oldest_history_at_twice_the
     let trimmed = world.archive.trim().await.unwrap();
     assert_eq!(trimmed.dropped, [(Lesson::POOLS[0], 100)]);
     assert!(trimmed.failure.unwrap().contains("No such file"));
+    assert_eq!(world.lessons.lost_part(0).await, Ok(None));
     assert_eq!(world.all().await, [&modest[..], &greedy[100..]].concat());
 }
 

@@ -19,6 +19,9 @@ const STEP_BYTES: usize = 512 << 10;
 pub struct Part {
     /// For each kind, the latest end of a row, Unix ms.
     pub until_ms: BTreeMap<String, u64>,
+    /// The same for an earlier file that was lost.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost_ms: BTreeMap<String, u64>,
 }
 
 impl Resource for Part {

@@ -5,6 +5,7 @@
 mod poll;
 mod privacy;
 
+pub use longspan_roomlog::member_of;
 pub use poll::{POLL, Poll, TOTALS, Tally, VOTES, Vote};
 pub use privacy::{Privacy, PrivateVote, group_in};
 

@@ -36,6 +36,7 @@ pub(super) struct Subject {
 pub struct SessionLog {
     id: u64,
     subject: Subject,
+    opened_ms: u64,
     /// When a viewer got the frames that it is sending.
     sending_since_ms: AtomicU64,
     behind_ms: AtomicU32,
@@ -131,14 +132,16 @@ impl Drop for Open {
 
 impl SessionLog {
     pub(super) fn new(id: u64, subject: Subject) -> SessionLog {
+        let opened_ms = now_ms();
         SessionLog {
             id,
             subject,
+            opened_ms,
             sending_since_ms: AtomicU64::new(IDLE),
             behind_ms: AtomicU32::new(0),
             state: Mutex::new(State {
-                recorded_ms: now_ms(),
-                silence: Silence::new(now_ms()),
+                recorded_ms: opened_ms,
+                silence: Silence::new(opened_ms),
                 ..State::default()
             }),
         }
@@ -175,6 +178,11 @@ impl SessionLog {
         if is_main && is_video != state.has_audio {
             state.stalls.play(now_ms, timestamp / 1_000, limit_ms);
         }
+    }
+
+    /// A viewer has got its first frame.
+    pub(crate) fn first_frame(&self, now_ms: u64) {
+        self.state.lock().counts.first_frame_ms = now_ms.saturating_sub(self.opened_ms) as u32;
     }
 
     /// Sets how far a viewer has fallen behind.
@@ -391,6 +399,19 @@ mod tests {
                 panic!("a viewer has a session's row");
             };
             assert_eq!(session.silent_ms > 0, has_left);
+        }
+    }
+
+    #[test]
+    fn the_wait_for_the_first_frame_is_in_one_row() {
+        let log = Arc::new(log("flv", false));
+        let _open = Open::new(log.clone());
+        log.first_frame(log.opened_ms + 1_200);
+        for first_frame_ms in [1_200, 0] {
+            let Some(Body::Session(session)) = log.take(0, None, false).unwrap().body else {
+                panic!("a viewer has a session's row");
+            };
+            assert_eq!(session.first_frame_ms, first_frame_ms);
         }
     }
 

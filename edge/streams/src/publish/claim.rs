@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use longspan_access::auth::Access;
 use longspan_clock::unix_micros;
 use longspan_proto::{
     control::RoomState,
@@ -46,7 +47,7 @@ struct Owner {
     streams: Arc<Streams>,
     room: RoomName,
     stream: Stream,
-    identity: String,
+    access: Access,
 }
 
 impl Owner {
@@ -60,15 +61,17 @@ impl Owner {
             rooms,
             ..
         } = &*self.streams;
-        PublishedGeneration::claim(
+        let claimed = PublishedGeneration::claim(
             node,
             publications,
             rooms.get(&self.room)?,
             &self.stream,
-            &self.identity,
+            &self.access.identity,
             answer,
-        )
-        .await
+        );
+        let generation = claimed.await?;
+        generation.extent.lock().set_publisher(&self.access);
+        Ok(generation)
     }
 }
 
@@ -78,13 +81,13 @@ impl Claim {
         streams: Arc<Streams>,
         room: &Room,
         stream: Stream,
-        identity: String,
+        access: Access,
     ) -> Result<Claim, Refused> {
         let owner = Arc::new(Owner {
             streams,
             room: room.name().clone(),
             stream,
-            identity,
+            access,
         });
         Ok(Claim {
             current: owner.clone().claim(None).await?,

@@ -2,11 +2,15 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use longspan_access::auth::Access;
 use longspan_media::Kind;
 use longspan_proto::{
     control::{Publication, Witness},
     ids::{RoomName, TrackId},
+    own_stream::is_owner,
+    user_token::Role,
 };
+use longspan_rooms::groups::is_staff;
 use parking_lot::Mutex;
 
 /// The generations that are remembered after their end. The controller asks within seconds, unless it is down.
@@ -120,6 +124,16 @@ impl Extent {
         self.frames[kind as usize] += u32::from(is_in_newest);
         self.is_skipping &= !(is_own && kind == Kind::Video);
         self.publication.end_ms = now_ms;
+    }
+
+    /// An erasure needs to know whose stream it is, and whether she teaches.
+    pub(super) fn set_publisher(&mut self, access: &Access) {
+        let it = &mut self.publication;
+        if !is_owner(&it.stream, &access.identity) {
+            it.publisher.clone_from(&access.identity);
+        }
+        it.is_staff = is_staff(access);
+        it.is_student = access.role == Some(Role::Student);
     }
 
     pub(super) fn set_encrypted(&mut self) {

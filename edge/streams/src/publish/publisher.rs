@@ -106,7 +106,7 @@ impl Streams {
                         .admit(encoder, &self.node, &room, stream, &identity))
                     .await?;
                 }
-                Claim::new(self.clone(), &room, stream.clone(), identity).await
+                Claim::new(self.clone(), &room, stream.clone(), permit.access.clone()).await
             };
             let claim = claim.await.inspect_err(|refused| {
                 tracing::info!(%refused, protocol = protocol.sessions, "publisher rejected");

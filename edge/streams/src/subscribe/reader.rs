@@ -209,6 +209,11 @@ impl Reader {
             .filter(|_| matches!(refusal, Some(WatchError::Encrypted | WatchError::Private)))
     }
 
+    /// Whether a subscription has broken, and nothing has come since.
+    pub fn is_cut_off(&self) -> bool {
+        self.current.iter().chain(&self.next).any(Source::is_lost)
+    }
+
     /// Updated while it is read.
     pub(crate) fn status(&self) -> Arc<Mutex<Status>> {
         self.status.clone()

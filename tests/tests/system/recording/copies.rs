@@ -111,6 +111,15 @@ async fn recordings_and_slides_outlast_a_retired_region_and_two_lost_disks() {
         &disks.backbone,
         "node drain hk-edge-1 --retire --reason test",
     );
+    let shown = run(
+        &disks.backbone,
+        &format!("recording show {}", disks.recording),
+    );
+    let others = items(&shown["holders"])
+        .iter()
+        .filter(|edge| **edge != "hk-edge-1")
+        .count();
+    assert_eq!(others, 2, "{shown}");
     eventually("its disk is empty", async || {
         !disks.of("hk").join("default").exists()
     })

@@ -6,6 +6,7 @@ mod ends;
 pub mod faults;
 pub mod lifecycle;
 mod outage;
+mod reception;
 mod recovery;
 pub mod s3;
 mod soak;

@@ -13,6 +13,8 @@ export interface RecordingsOptions {
   room: string;
   /** The user's JWT, or a function that returns one, called before each request for a link. */
   token?: Token;
+  /** The token of a share, in place of the user's. */
+  share?: string;
   /** Selects one recording. */
   id?: string;
   /** False: links lead to edges, also if the tenant has a CDN. */
@@ -33,6 +35,9 @@ export interface Recording {
   export?: { state: "waiting" | "running" | "ready" | "failed"; percent: number; bytes: number; problem: string | null };
 }
 
+/** What a share leads to, and what it allows besides the replay. */
+export interface Share { title: string | null; download: boolean; chat: boolean; recordings: Recording[] }
+
 /** Time limit for a list, and for the headers of a file. */
 const ANSWER_MS = 8_000;
 /** Time limit for a whole file. */
@@ -44,15 +49,28 @@ export class Refused extends LongspanError {}
 export class Damaged extends LongspanError {}
 
 /** The room's recordings, newest first. Rejects with a `LongspanError`. */
-export async function listRecordings({ urls, room, token, id, cdn }: RecordingsOptions): Promise<Recording[]> {
+export async function listRecordings(options: RecordingsOptions): Promise<Recording[]> {
+  return (await requestList(options)).recordings;
+}
+
+/** The same for a share, with its terms. */
+export function openShare(options: RecordingsOptions & { share: string }): Promise<Share> {
+  return requestList<Share>(options);
+}
+
+async function requestList<List extends { recordings: Recording[] }>({ urls, room, token, share, id, cdn }: RecordingsOptions): Promise<List> {
+  const path = share ? `shares/${encodeURIComponent(share)}` : `recordings/${encodeURIComponent(room)}`;
   const jwt = typeof token === "function" ? await token() : token;
   const query = new URLSearchParams({ ...(id && { id }), ...(cdn === false && { cdn: "0" }), ...(jwt && { token: jwt }) });
   let failure: LongspanError | undefined;
   for (const edge of urls.map(httpOf)) {
     try {
       const search = query.toString();
-      const response = await fetch(`${edge}/recordings/${encodeURIComponent(room)}${search && `?${search}`}`, { cache: "no-store", signal: requestTimeout(ANSWER_MS) });
-      if (response.ok) return (await response.json() as { recordings: Recording[] }).recordings.map((it) => ({ ...it, url: new URL(it.url, `${edge}/`).href }));
+      const response = await fetch(`${edge}/${path}${search && `?${search}`}`, { cache: "no-store", signal: requestTimeout(ANSWER_MS) });
+      if (response.ok) {
+        const list = await response.json() as List;
+        return { ...list, recordings: list.recordings.map((it) => ({ ...it, url: new URL(it.url, `${edge}/`).href })) };
+      }
       const { status, code, message } = await refusal(response);
       failure = status < 500 && status !== 429 ? new Refused(code, message) : new LongspanError(code, message);
       if (failure instanceof Refused) break;

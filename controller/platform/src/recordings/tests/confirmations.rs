@@ -117,3 +117,18 @@ fn the_stored_form_stays_readable() {
     ];
     assert_eq!(Vec::from_iter(progress.confirmations.into_values()), states);
 }
+
+#[test]
+fn after_an_outage_an_edge_is_asked_although_its_users_have_left() {
+    for had_outage in [false, true] {
+        let mut world = World::new();
+        world.recording.progress.outage = had_outage.then(Outage::default);
+        world.run(2_000);
+        world.room.ended_ms = world.now_ms;
+        world.run(STEP_MS);
+        let is_asked = world.recording.awaited().any(|id| **id == *STUDENTS);
+        assert_eq!(is_asked, had_outage);
+        world.run(3_000);
+        assert_eq!(world.recording.awaited().count(), 0);
+    }
+}

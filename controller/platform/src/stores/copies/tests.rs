@@ -216,3 +216,16 @@ fn stored_copies_are_read() {
     assert_eq!(copies.directories("home", 2), ["home", "a"]);
     assert!(copies.has_work());
 }
+
+#[test]
+fn copies_are_written_for_a_drained_edge_only_while_another_edge_can_take_one() {
+    let mut world = World::new();
+    world.room.countries = ["CN".into()].into();
+    assert_eq!(world.settle(), ["e0", "e3"]);
+    for (edge, is_replaced) in [("e0", true), ("e3", false)] {
+        world.absent.drained.insert(id(edge));
+        world.step();
+        assert_eq!(world.copies.is_being_written(), is_replaced, "{edge}");
+        world.settle();
+    }
+}
