@@ -134,7 +134,7 @@ fn report(erased: Erased) -> String {
         };
         let count = counted(erased.recordings.len() as u64, "recording");
         return format!(
-            "this would erase their messages, state, events, attendance, session records and shares, and change {count}\n\n\
+            "this would erase their messages, state, events, attendance, session records and shares, which were not searched, and change {count}\n\n\
              {recordings}\n{kept}"
         );
     };

@@ -38,16 +38,17 @@ const DEADLINE_MS: RangeInclusive<f64> = 50.0..=10_000.0;
 /// Range of the cache size in MB: from the maximum of one stream to more than machines have.
 const CACHE_MB: RangeInclusive<f64> = 17.0..=16_000_000.0;
 
-/// Creates the data directory and locks it until the result is dropped. None: its file system has no locks.
-///
-/// The lock is on the directory itself, so it also works on a disk that is full or read-only.
+/// Creates the data directory and locks it until the result is dropped. None: its disk is full or has no locks.
 pub fn lock_data_dir(dir: &Path) -> Outcome<Option<File>> {
     let name = dir.display();
-    let opened = fs::create_dir_all(dir).and_then(|()| File::open(dir));
-    let lock = opened
+    fs::create_dir_all(dir)
         .map_err(|error| Failure::failed(format!("cannot create data.dir {name}: {error}")))?;
-    match lock.try_lock() {
-        Ok(()) => Ok(Some(lock)),
+    // Whoever replaces a file locks the directory itself.
+    let path = dir.join("lock");
+    let opened = File::create(&path).or_else(|_| File::open(&path));
+    let locked = opened.map_err(TryLockError::Error);
+    match locked.and_then(|file| file.try_lock().map(|()| file)) {
+        Ok(file) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Err(Failure::failed(format!(
             "data.dir {name} is in use by another node; stop that node, or give each its own data.dir \
              (LONGSPAN_DATA_DIR overrides the configuration file, so unset it)"
@@ -214,6 +215,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("shared");
         let _first = lock_data_dir(&dir).unwrap();
+        File::open(&dir).unwrap().try_lock().unwrap();
         let refused = lock_data_dir(&dir).unwrap_err().to_string();
         assert!(refused.contains("shared is in use"), "{refused}");
         assert!(refused.contains("LONGSPAN_DATA_DIR"), "{refused}");

@@ -83,11 +83,12 @@ impl Archive {
 
     /// Reads the merged index, or the recorders' own if that is damaged.
     pub async fn load_finished(&self) -> Result<(), StoreError> {
-        if !self.load_merged().await? {
+        let (is_whole, ()) = tokio::try_join!(self.load_merged(), self.load_outline())?;
+        if !is_whole {
             self.is_damaged.store(true, Relaxed);
             self.load_copies(true).await?;
         }
-        self.load_outline().await
+        Ok(())
     }
 
     pub async fn load_outline(&self) -> Result<(), StoreError> {

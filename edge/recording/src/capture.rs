@@ -64,7 +64,7 @@ const LINGER_BEHIND: Duration = Duration::from_secs(6);
 const LOG_AWAITED: Duration = Duration::from_secs(2);
 
 /// A stream is reported when it has not arrived for this long. Caches keep 10 s, so another recorder can still get all of it.
-const UNRECEIVED: Duration = Duration::from_secs(3);
+const UNRECEIVED: Duration = Duration::from_secs(2);
 
 /// The end of a capture.
 #[derive(Debug, Clone, Copy)]

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
 
-use crate::exchange;
+use crate::{exchange, lesson::OUTLINE};
 
 /// More than a pack or a piece of an export has.
 const MAX_OBJECT: usize = 256 << 20;
@@ -56,10 +56,10 @@ impl Remote {
                 idle.retain(|(since, _)| since.elapsed() < REUSED);
                 idle.pop()
             };
-            let is_alone = self.place.holders.len() == 1;
+            let is_miss_final = self.is_miss_final(&request);
             if let Some((_, call)) = idle {
                 let reply = self.exchange(call, &request).await;
-                if reply.as_ref().is_ok_and(|it| it.is_some() || is_alone) {
+                if reply.as_ref().is_ok_and(|it| it.is_some() || is_miss_final) {
                     return reply;
                 }
             }
@@ -75,12 +75,19 @@ impl Remote {
                         self.preferred.store(at, Relaxed);
                         return Ok(Some(bytes));
                     }
+                    Ok(None) if is_miss_final => return Ok(None),
                     Ok(None) => is_missing = true,
                     Err(why) => failure = format!("cannot read from {}: {why}", holders[at]),
                 }
             }
             if is_missing { Ok(None) } else { Err(failure) }
         })
+    }
+
+    /// Whether no other holder is asked for what one lacks. Many recordings have no outline, and a replay can make it
+    /// from the messages.
+    fn is_miss_final(&self, request: &ObjectRequest) -> bool {
+        self.place.holders.len() == 1 || request.path == OUTLINE
     }
 
     async fn dial(&self, edge: &str) -> Result<Call, String> {
@@ -101,7 +108,7 @@ impl Remote {
         request: &ObjectRequest,
     ) -> Result<Option<Bytes>, String> {
         let reply = exchange::ask(&mut call, request.encode_to_vec().into(), MAX_OBJECT).await?;
-        if reply.is_some() || self.place.holders.len() == 1 {
+        if reply.is_some() || self.is_miss_final(request) {
             self.idle.lock().push((Instant::now(), call));
         }
         Ok(reply)

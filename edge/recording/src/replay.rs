@@ -360,9 +360,7 @@ impl Replays {
 fn withheld(share: &ShareTerms, path: &str) -> Option<&'static str> {
     match path.rsplit('/').next()? {
         "chat.txt" if !share.chat => Some("the chat"),
-        "chat.txt" | "download.mp4" | "compatible.mp4" | EXPORT if !share.download => {
-            Some("downloads")
-        }
+        "download.mp4" | "compatible.mp4" | EXPORT if !share.download => Some("downloads"),
         _ => None,
     }
 }

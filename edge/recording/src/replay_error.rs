@@ -56,7 +56,9 @@ impl From<ClaimError> for ReplayError {
         match error {
             ClaimError::Held { .. } => ReplayError::Expired,
             ClaimError::Refused { message } => ReplayError::Refused(message),
-            error => ReplayError::Unavailable(error.to_string()),
+            ClaimError::Unavailable(why) => {
+                ReplayError::Unavailable(format!("the control plane cannot provide it now: {why}"))
+            }
         }
     }
 }

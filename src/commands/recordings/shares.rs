@@ -55,7 +55,7 @@ pub struct List {
 /// Revoke a share
 #[derive(Debug, Args)]
 pub struct Revoke {
-    /// The ID, as listed by `longspan recording shares`
+    /// The ID, as listed by `longspan recording shares`, or the link itself
     id: String,
     #[command(flatten)]
     audit: Audit,
@@ -82,6 +82,11 @@ pub async fn create(options: Create, context: &Context) -> Outcome {
 }
 
 pub async fn list(options: List, context: &Context) -> Outcome {
+    let is_id =
+        |name: &String| name.len() > 20 && ["rec-", "cls-"].iter().any(|it| name.starts_with(it));
+    if options.room.as_ref().is_some_and(is_id) {
+        eprintln!("longspan: warning: the argument is a room, not a recording or class");
+    }
     let query = [
         ("room", options.room.as_deref()),
         ("tenant", options.tenant.as_deref()),
@@ -91,7 +96,9 @@ pub async fn list(options: List, context: &Context) -> Outcome {
 }
 
 pub async fn revoke(Revoke { id, audit }: Revoke, context: &Context) -> Outcome {
-    let path = format!("/shares/{}/revoke", escape(&id));
+    let token = id.rsplit("share=").next().unwrap_or_default();
+    let id = token.split('.').next().unwrap_or_default();
+    let path = format!("/shares/{}/revoke", escape(id));
     let json = context.api()?.send(&path, &request(audit)).await?;
     printable::show(context.format, json, |it: Share| {
         format!("{}: revoked\n", it.id)

@@ -59,7 +59,7 @@ pub async fn served(backbone: &Backbone, listed: &Names, real: &Real) -> Names {
             {
                 slug == "not_a_websocket"
             }
-            ("edge", _) if path.starts_with("/replay/") => {
+            ("edge", _) if path.starts_with("/replay/") || path.starts_with("/shares/") => {
                 status == StatusCode::FORBIDDEN && slug == "link_invalid"
             }
             // It is served only with its version.
@@ -174,6 +174,7 @@ impl Real {
             .replace("{session}", "unknown")
             .replace("{deck}", "unknown")
             .replace("{page}", "1")
+            .replace("{share}", "unknown")
             .replace("{tenant}", "default")
             .replace("{identity}", "anna")
             .replace("{name}", "unknown")

@@ -17,7 +17,7 @@ export class Page {
   onEvent = () => {};
 
   /** Starts the browser and opens `url`. `script` runs before the page's own. `wrapper`: a command that runs the browser. */
-  static async open(url, size = "1280,800", script = "", { wrapper = BROWSER_HOST.wrapper, flags = [] } = {}) {
+  static async open(url, size = "1280,800", script = "", { wrapper = BROWSER_HOST.wrapper, flags = [], cameraFps = 5 } = {}) {
     const page = new Page();
     page.profile = await mkdtemp(join(tmpdir(), "longspan-chromium-"));
     const [program, ...args] = [...wrapper, "chromium", ...flags];
@@ -28,7 +28,7 @@ export class Page {
       // The address bar's own pages take seconds of processor time for each window.
       "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
       // A camera with a test picture, a microphone that beeps, and no questions about them.
-      "--use-fake-device-for-media-stream=fps=5", "--use-fake-ui-for-media-stream", "--allow-loopback-in-peer-connection",
+      `--use-fake-device-for-media-stream=fps=${cameraFps}`, "--use-fake-ui-for-media-stream", "--allow-loopback-in-peer-connection",
       // Edges with TLS have self-signed certificates.
       "--ignore-certificate-errors",
       "--remote-debugging-pipe", `--window-size=${size}`, `--user-data-dir=${page.profile}`,

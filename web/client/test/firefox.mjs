@@ -52,7 +52,7 @@ export class FirefoxPage {
       await page.call("session.new", { capabilities: {} });
       page.#context = (await page.call("browsingContext.getTree", {})).contexts[0].context;
       await page.call("script.addPreloadScript", { functionDeclaration: `() => { ${script} }` });
-      await page.call("browsingContext.navigate", { context: page.#context, url, wait: "complete" });
+      await page.navigate(url);
     } catch (error) {
       await page.close();
       throw error;
@@ -86,6 +86,8 @@ export class FirefoxPage {
     const fail = () => { for (const answer of this.#waiting.values()) answer({ error: "disconnected", message: "Firefox is gone" }); };
     this.#requests = pipe.on("exit", fail).stdin.on("error", fail);
   }
+
+  navigate(url) { return this.call("browsingContext.navigate", { context: this.#context, url, wait: "complete" }); }
 
   /** Evaluates an expression in the page, as if after a click. Its value must be a primitive. */
   async eval(expression) {

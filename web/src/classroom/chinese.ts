@@ -81,7 +81,7 @@ export const chinese: Record<Key, string> = {
   replay: "回放", replayOf: "回放：{0}", play: "播放", pause: "暂停", seek: "播放进度", speed: "倍速", rewind: "回看", goLive: "返回直播",
   download: "下载", chatText: "聊天记录（文本）", videoOf: "{0}（MP4）", loading: "正在加载…", voteLive: "返回直播后可投票。",
   missing: "这段视频缺失。", skipped: "部分录制内容缺失，将继续播放。",
-  "replay.unknown": "此回放尚未生成或已被删除。", "replay.denied": "你的链接无权观看回放或已过期，请索取新的链接。",
+  "replay.unknown": "此回放尚未生成或已被删除。", "replay.denied": "你的链接无权观看回放、已过期或已被撤销，请索取新的链接。",
   "replay.failed": "回放不可用：{0}", "replay.retrying": "回放暂时不可用，正在重试…",
   page: "第 {0} 页", pageOf: "第 {0} 页，共 {1} 页", pageBack: "上一页", pageOn: "下一页", pen: "画笔颜色", wipe: "清空本页",
   begin: "上台，或打开白板展示课件。", offAir: "重新上台前，其他人看不到也听不到你",

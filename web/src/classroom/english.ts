@@ -79,7 +79,7 @@ export const english = {
   replay: "Replay", replayOf: "Replay of {0}", play: "Play", pause: "Pause", seek: "Position", speed: "Speed", rewind: "Rewind", goLive: "Back to live",
   download: "Download", chatText: "Chat (text)", videoOf: "{0} (MP4)", loading: "Loading…", voteLive: "Go back to live to vote.",
   missing: "This part of the video is missing.", skipped: "A part of the recording is missing. Playback continues.",
-  "replay.unknown": "This recording does not exist yet, or was deleted.", "replay.denied": "Your link does not allow replays, or has expired. Ask for a new link.",
+  "replay.unknown": "This recording does not exist yet, or was deleted.", "replay.denied": "Your link does not allow replays, has expired or was withdrawn. Ask for a new link.",
   "replay.failed": "The recording is unavailable: {0}", "replay.retrying": "The recording is unavailable. Retrying…",
   page: "Page {0}", pageOf: "Page {0} of {1}", pageBack: "Previous page", pageOn: "Next page", pen: "Pen color", wipe: "Clear the page",
   begin: "Join the stage, or open the board to show slides.", offAir: "Nobody sees or hears you until you join again",

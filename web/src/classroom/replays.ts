@@ -80,8 +80,8 @@ export class Replays {
     const terms = this.lesson.share = await openShare({ ...this.source(), share: token }).catch(() => null);
     if (!terms) return;
     byId("download").hidden = !terms.download;
-    if (!terms.chat) byId("tab-hands").click();
-    byId("tab-chat").hidden = !terms.chat;
+    if (!terms.chat) byId("tab-poll").click();
+    for (const tab of ["tab-chat", "tab-hands"]) byId(tab).hidden = !terms.chat;
     this.lesson.update();
     if (terms.recordings.length > 1 && this.wanted === "latest") this.events.hasSeveral();
   }

@@ -212,7 +212,9 @@ impl Recordings {
         };
         let why = match recording.phase() {
             Phase::Recording => format!("{first} is in progress, and is changed when it ends"),
-            _ => format!("edges are changing {first}; see longspan recording show"),
+            _ => format!(
+                "{first} waits for the edges that have a copy or a spool of it; see longspan recording show"
+            ),
         };
         Ok(Some(match left.count() {
             0 => why,

@@ -11,6 +11,7 @@ use longspan_proto::{
     control::{FindRecordingsRequest, FoundRecordings, ShareTerms},
     ids::{NodeId, Room, RoomName, Tenant},
     text::hex,
+    time::Utc,
     version::CURRENT,
 };
 use longspan_store::{
@@ -135,6 +136,18 @@ impl Share {
         }
     }
 
+    /// The action in the audit log.
+    fn creation(&self) -> String {
+        let with = |is_included| if is_included { "with" } else { "without" };
+        let it = &self.chosen;
+        let lifetime = (it.expires_ms).map_or("for ever".into(), |ms| format!("until {}", Utc(ms)));
+        format!(
+            "created {} download and {} chat, {lifetime}",
+            with(it.download),
+            with(it.chat)
+        )
+    }
+
     fn audited(&self, id: &str) -> String {
         let (Subject::Recording(subject) | Subject::Class(subject)) = &self.chosen.subject;
         format!("{id} for {subject} of {}", self.name())
@@ -184,7 +197,7 @@ impl Recordings {
         };
         let created = self.cx.change(|tx| {
             self.tenants.require(tx, &share.tenant)?;
-            tx.audit(author, Share::KIND, share.audited(&id), "created");
+            tx.audit(author, Share::KIND, share.audited(&id), &share.creation());
             Ok(self.shares.put(tx, &id, &share)?)
         });
         created.await?;
@@ -253,7 +266,9 @@ impl Recordings {
         id: &str,
         token: Option<&str>,
     ) -> Result<Arc<Share>, Error> {
-        let refusal = || Error::Refused("this link is invalid, has expired or was revoked".into());
+        let refusal = || {
+            Error::Refused("this link is invalid, has expired, or was revoked or suspended".into())
+        };
         let (found, now_ms) = (
             self.shares.read().await?.get(&id.to_owned()).cloned(),
             unix_ms(),

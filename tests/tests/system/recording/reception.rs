@@ -19,7 +19,12 @@ async fn the_teacher_is_told_while_her_stream_reaches_no_recorder() {
     .await;
 
     for (verb, is_cut) in [("cut", true), ("restore", false)] {
-        run(&backbone, &format!("lab link {verb} hk-relay-1 sg-relay-1"));
+        // Not the regions, because both edges keep their controller.
+        for from in ["hk-edge-1", "hk-relay-1"] {
+            for to in ["sg-edge-1", "sg-relay-1"] {
+                run(&backbone, &format!("lab link {verb} {from} {to}"));
+            }
+        }
         newest(&backbone, "math", "the operator is told", |it| {
             has_problem(it, "sg-edge-1: it does not receive teacher") == is_cut
         })

@@ -157,7 +157,7 @@ async fn a_share_opens_one_class_on_its_terms_until_it_is_ended() {
     await_status(&link, 200).await;
     run(
         &it.backbone,
-        &format!("recording unshare {}", text(&plain["id"])),
+        &format!("recording unshare {}", text(&plain["url"])),
     );
     await_status(&link, 403).await;
     assert_eq!(it.open(token).await.status, 403);

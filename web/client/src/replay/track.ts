@@ -16,6 +16,8 @@ const END = 0.2;
 /** An element that has its media and does not play for this long has failed. One that fails twice in a place skips `SKIP` seconds. */
 const STALL_MS = 8_000;
 const SKIP = 2;
+/** An element at the beginning has this long to decode a frame. WebKitGTK can hang in a seek before that. */
+const START_MS = 1_500;
 
 /** `loading`: the clock has to wait. `absent`, `damaged`: there is nothing to wait for. */
 export type Readiness = "ready" | "loading" | "absent" | "damaged";
@@ -69,7 +71,9 @@ export class Track {
     if (typeof target !== "number") return this.without(target);
     if (!this.segments && position > this.recorded.duration_ms / 1_000 - END) return this.without("absent");
     const isInHole = target > position && video.currentTime < target - 0.001;
-    if (video.readyState > video.HAVE_NOTHING && (this.mustSeek || isInHole || video.ended || Math.abs(video.currentTime - target) > MAX_DRIFT)) {
+    const isStarting = this.segments && video.readyState === video.HAVE_METADATA && video.currentTime === 0 && target < MAX_DRIFT
+      && performance.now() - (this.stalledSince ?? Infinity) < START_MS;
+    if (video.readyState > video.HAVE_NOTHING && !isStarting && (this.mustSeek || isInHole || video.ended || Math.abs(video.currentTime - target) > MAX_DRIFT)) {
       video.currentTime = target;
       this.mustSeek = false;
     }

@@ -1,22 +1,17 @@
 // `longspan class ls --impaired` and `class why` after 30 classes, of which ten meet a fault. `dev/soak why` runs it.
 
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backbone, BINARY, within } from "../backbone.mjs";
-import { BROWSER_HOST } from "../browser-host.mjs";
+import { BROWSER_HOST, enterBrowserNetwork } from "../browser-host.mjs";
 import { openMediaPage } from "../media-page.mjs";
 import { tokenOf } from "../tokens.mjs";
 import { Encoder, encodeClip, FlvStudent, LastMile, PageStudent, run } from "./class-clients.mjs";
 
 // It drops packets, so it runs itself in the network namespaces of `dev/browser-tests`.
-if (!BROWSER_HOST.address) {
-  const { NODE_TEST_CONTEXT: _, ...env } = process.env;
-  const script = join(import.meta.dirname, "../../../../dev/browser-tests");
-  process.exit(spawnSync(script, ["--test-reporter=spec", import.meta.filename], { env, stdio: "inherit" }).status ?? 1);
-}
+enterBrowserNetwork(import.meta.filename);
 
 /** Healthy classes use only the first two. Each of the others has one fault of a node or link in a wave. */
 const REGIONS = ["hk", "sg", "jp-tokyo", "cn-shanghai"];
