@@ -160,12 +160,15 @@ impl Journal {
                 self.leave_all(now_ms, |of| of == id, event.at_ms, Leave::EdgeLost);
                 continue;
             }
-            // An edge that was lost later still has its participants here.
-            let is_empty = || self.sessions.values().all(|session| session.present == 0);
-            if !event.ends && self.started_ms > 0 && is_empty() {
-                let known = ends.range(..=event.at_ms).next_back();
+            // An edge that was lost later still has its participants here. They bridge a break, but not an end.
+            let occupied = || self.sessions.values().filter(|it| it.present > 0);
+            if !event.ends && self.started_ms > 0 && occupied().all(|it| it.is_lost) {
+                let is_own = self.sessions.get(&id).is_some_and(|it| it.present > 0);
+                let known = ends.range(..=event.at_ms).next_back().filter(|_| !is_own);
                 event.ended_ms = event.ended_ms.max(known.copied().unwrap_or(0));
-                self.end_before(now_ms, &mut event, rules);
+                if occupied().next().is_none() {
+                    self.end_before(now_ms, &mut event, rules);
+                }
             }
             if let Some(visit) = late_visits.get(&position) {
                 self.add_late_visit(now_ms, id, &event, visit);

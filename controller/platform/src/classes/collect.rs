@@ -81,7 +81,7 @@ impl Classes {
             registers(logs, group, room, after.saturating_sub(1)).await?;
         if let [first, later @ ..] = &found[..]
             && let Some(end) = first.end.as_ref().filter(|_| !first.is_complete)
-            && later.iter().any(|it| it.begins_before(end.at_ms))
+            && later.iter().any(|it| it.begins_by(end.at_ms))
         {
             (found, last_seq) = registers(logs, group, room, 0).await?;
         }

@@ -243,9 +243,10 @@ impl Register {
             .collect()
     }
 
-    /// Whether it has a join from before this time.
-    pub(super) fn begins_before(&self, at_ms: u64) -> bool {
-        self.edges.values().any(|first_ms| *first_ms < at_ms)
+    /// Whether it has a join that may belong to a class with this end. The journal dates a repeated join at the estimated
+    /// leave, which may be the end itself.
+    pub(super) fn begins_by(&self, ended_ms: u64) -> bool {
+        self.edges.values().any(|first_ms| *first_ms <= ended_ms)
     }
 
     fn visit(&mut self, event: RoomEvent) {
@@ -447,6 +448,17 @@ mod tests {
         let [first, second] = registers.try_into().unwrap();
         assert!(first.is_amended() && second.is_void());
         assert_eq!(first.visitors(30), [visitor("ann", 10, 32, 2, 22)]);
+    }
+
+    #[test]
+    fn a_join_at_the_very_end_of_a_class_has_that_class_read_again() {
+        let registers = told(&[
+            (10, "", "ended", 15),
+            (20, "", "", 20),
+            (20, "ann", "", 15),
+            (20, "ann", "left", 15),
+        ]);
+        assert!(registers[1].begins_by(15) && !registers[1].begins_by(14));
     }
 
     #[test]

@@ -180,9 +180,11 @@ impl Recording {
             ..self.need(room, true)
         };
         let mut origins = room.streams.values().filter_map(|it| edges.get(&it.origin));
-        let has_alternative =
-            self.store.is_none() && origins.any(|edge| edge.obstacle(anywhere).is_none());
-        let is_unreached = (self.progress.recorders.iter()).all(|it| self.is_useless(it, facts));
+        // If the publisher's own edge does not get the stream, a successor would not either.
+        let is_untried = |edge: &Edge| self.running().all(|it| it.edge != edge.info.id);
+        let has_alternative = self.store.is_none()
+            && origins.any(|edge| edge.obstacle(anywhere).is_none() && is_untried(edge));
+        let is_unreached = self.running().all(|it| self.is_useless(it, facts));
         let it = &mut self.progress;
         if room.announced.as_ref() != Some(&self.id) {
             it.is_displaced = false;

@@ -1,6 +1,9 @@
 //! A recording's steps against edges that fail, from seeds.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use longspan_api::{RecordingState, RoomEventType};
 use longspan_proto::{
@@ -43,6 +46,7 @@ struct World {
     summary: RecordingSummary,
     /// The edges that do not get the stream `teacher`.
     deprived: BTreeSet<NodeId>,
+    directories: BTreeMap<NodeId, String>,
 }
 
 impl World {
@@ -62,6 +66,7 @@ impl World {
             finished: StoredRecording::default(),
             summary: RecordingSummary::default(),
             deprived: BTreeSet::new(),
+            directories: BTreeMap::new(),
         }
     }
 
@@ -95,6 +100,7 @@ impl World {
                         ..JobStatus::default()
                     });
                 let report = edge.report.insert(JobStatuses::default());
+                report.directory = self.directories.get(id).cloned().unwrap_or_default();
                 report.jobs.extend(own);
                 report.jobs.sort_by(|a, b| a.id.cmp(&b.id));
             }

@@ -99,6 +99,31 @@ fn two_classes_that_were_reported_on_time_stay_two() {
 }
 
 #[test]
+fn the_users_of_a_lost_edge_do_not_keep_later_visits_in_a_class_that_was_ended() {
+    let mut group = Group {
+        delay_ms: Some(0),
+        ..Group::new()
+    };
+    group.report(&mut reporter(1), [event("anna", false, 100)]);
+    (group.now_ms, group.delay_ms) = (40_000, Some(5_000));
+    group.lose(|_| true);
+    group.report(&mut reporter(2), visit("max", 20_000, 25_000));
+    let informed = RoomEvent {
+        ended_ms: 10_000,
+        ..event("ben", false, 35_000)
+    };
+    group.report(&mut reporter(3), [informed]);
+    let rules = BacklogMerge {
+        shares_ends: true,
+        ..rules()
+    };
+    assert_eq!(
+        merged(&mut group, rules),
+        "+@100, +anna@100, -anna@10000 room_ended, -@10000 ended, +@20000, +max@20000, -max@25000, +ben@35000"
+    );
+}
+
+#[test]
 fn a_restarted_edge_ends_its_sessions_at_its_crash_and_reports_them_once() {
     let (mut group, mut edge) = (
         Group {

@@ -8,6 +8,7 @@ use longspan_store::{Error, LeaseId, Write};
 use crate::state::{
     Claim, Granted, HeldRoom, HeldStream, Join, MAX_STREAMS, Output, RequestId, State, StoreReply,
     claims::{Grant, Progress, Unleased},
+    key::Key,
     resource,
     rooms::{PublishedStream, StreamName, quota::admits_room_at},
 };
@@ -238,6 +239,14 @@ impl State {
             self.stream_ended(room, stream);
             self.claims_mut().delete_stream_resource(room, stream);
         }
+    }
+
+    /// Whether the store still seems to have a generation that is no longer published.
+    pub(super) fn is_left_over(&self, name: &RoomName, stream: &Stream, of: Generation) -> bool {
+        let key = Key::Stream(name.clone(), stream.clone());
+        let stored = self.store.decoded::<resource::Stream>(&key);
+        stored.is_some_and(|it| it.generation == of)
+            && (self.rooms.published(name, stream)).is_none_or(|it| it.resource.generation != of)
     }
 
     /// A stream is no longer published.

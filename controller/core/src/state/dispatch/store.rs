@@ -294,8 +294,8 @@ impl State {
             Purpose::Claim(room, stream) => self.claim_step((room, stream), result),
             Purpose::DeleteStream(room, stream, generation) => match result {
                 Ok(_) => self.store.forget(&Key::Stream(room, stream)),
-                // A newer resource has replaced it.
-                Err(Error::Conflict) => {}
+                // A conflict may also mean that this controller's election has expired, and that the resource remains.
+                Err(Error::Conflict) if !self.is_left_over(&room, &stream, generation) => {}
                 Err(_) => self.claims.mark_uncertain(room, stream, generation),
             },
             Purpose::RestoreStream(room, stream, writes) => {

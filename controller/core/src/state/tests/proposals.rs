@@ -343,3 +343,24 @@ fn the_next_leader_deletes_what_was_released_without_the_store() {
     assert_eq!(stored(&world), None);
     assert_granted(&mut world, HK, "bob", tentative(1));
 }
+
+#[test]
+fn a_stream_that_was_released_after_the_election_had_expired_does_not_return() {
+    let (mut world, _) = two_edges();
+    assert_granted(&mut world, HK, "ann", tentative(0));
+    world.engine.revoke(world.controllers[0].election).unwrap();
+    let release = Input::Release {
+        session: world.state().nodes[HK].lease,
+        room: room("class"),
+        stream: stream("teacher"),
+        generation: Generation(tentative(0).generation),
+    };
+    world.input(0, release);
+    while world.step(0) || world.answer(0) {}
+    assert!(stored(&world).is_some());
+    world.input(0, Input::StoreLost("its lease was not found".into()));
+    world.lead(0, true);
+    world.settle();
+    assert_eq!(stored(&world), None);
+    assert_granted(&mut world, SG, "bob", tentative(1));
+}

@@ -65,3 +65,20 @@ fn a_silent_publishers_edge_causes_no_replacement() {
     assert_eq!(world.recording.progress.recorders.len(), 2);
     assert!(world.recording.progress.lacks_stream);
 }
+
+#[test]
+fn a_successor_follows_only_if_the_publishers_edge_could_not_be_added() {
+    for has_own_directory in [true, false] {
+        let (mut world, origin) = deprived();
+        (world.recording.store, world.room.announced) = (None, Some(world.recording.id.clone()));
+        world.recording.progress.directory = "shared".into();
+        for id in world.edges.keys() {
+            let is_apart = has_own_directory && *id == origin;
+            let directory = if is_apart { "own" } else { "shared" };
+            world.directories.insert(id.clone(), directory.into());
+        }
+        world.deprived.extend(world.edges.keys().cloned());
+        world.run(60_000);
+        assert_eq!(world.recording.progress.is_orphaned, has_own_directory);
+    }
+}
