@@ -221,8 +221,10 @@ impl Follower<'_> {
     /// The edge of the oldest stream comes first.
     async fn start_by_policy(&mut self, room: &Room, state: &RoomState) -> Result<(), RecordError> {
         let (recorder, mut streams) = (self.recorder, Vec::from_iter(&state.streams));
-        streams.sort_by_key(|it| it.claimed_ms);
         let (starts_ms, ended_ms) = room.with_control(|it| (it.starts_ms, it.ended_ms));
+        // A stream stays listed for a moment after its class has ended. Its recording would take in the next class.
+        streams.retain(|it| it.claimed_ms > ended_ms);
+        streams.sort_by_key(|it| it.claimed_ms);
         let known_ms = self.phase.first_claim_ms.filter(|ms| *ms > ended_ms);
         self.phase.first_claim_ms =
             (streams.first()).map(|it| it.claimed_ms.min(known_ms.unwrap_or(u64::MAX)));
