@@ -101,6 +101,12 @@ impl Recording {
         if report.ended_ms == 0 || it.deleted_ms > 0 || (continued_abroad && !report.is_stopped) {
             return;
         }
+        // The next class's end may have reached the controller before that of its own class.
+        let is_earlier = it.class_ended_ms == 0 || at_ms < it.class_ended_ms;
+        if !report.is_stopped && is_earlier && at_ms <= facts.room.ended_ms {
+            it.class_ended_ms = at_ms;
+            it.needs_finish |= it.ended_ms > 0;
+        }
         let was_given_up = it.has_unchecked && it.published.len() < MAX_PUBLICATIONS;
         if was_given_up {
             (it.has_unchecked, it.outage) = (false, Some(it.outage.take().unwrap_or_default()));

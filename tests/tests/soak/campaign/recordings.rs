@@ -170,12 +170,16 @@ fn follows(before: &usize, position: &usize) -> bool {
 fn published(held: &Held<'_>) -> Vec<Frame> {
     let mut frames = Vec::new();
     for visit in held.publications() {
-        for tag in &visit.frames {
-            let sent_ms = now_ms() - tag.arrived.elapsed().as_millis() as u64;
+        let times = visit.frames.iter().map(|tag| tag.arrived.elapsed());
+        let times_ms = Vec::from_iter(times.map(|ago| now_ms() - ago.as_millis() as u64));
+        // An injection can block the encoder, which then notices late that its edge has disconnected it.
+        let last_ms = times_ms.last().map_or(0, |ms| ms + u64::from(FRAME_MS));
+        let until_ms = last_ms.min(visit.time.end).min(held.time.end);
+        for (tag, sent_ms) in visit.frames.iter().zip(times_ms) {
             frames.push(Frame {
                 position: (tag.timestamp / FRAME_MS) as usize,
                 sent_ms,
-                has_arrived: sent_ms + IN_FLIGHT_MS < visit.time.end.min(held.time.end),
+                has_arrived: sent_ms + IN_FLIGHT_MS < until_ms,
             });
         }
     }

@@ -186,3 +186,19 @@ fn a_recording_whose_only_recorder_is_cut_off_continues_beside_a_successor() {
     assert_eq!(run(&mut world, 60_000, "e0"), (true, false));
     assert_eq!(run(&mut world, 2_000, ""), (false, false));
 }
+
+#[test]
+fn a_finish_knows_the_end_of_its_own_class_even_if_that_of_the_next_one_came_first() {
+    let mut world = World::new();
+    world.run(60_000);
+    world.room.ended_ms = world.now_ms;
+    world.run(STEP_MS);
+    let late = RecorderReport {
+        country: "CN".into(),
+        ended_ms: 30_000,
+        ..RecorderReport::default()
+    };
+    world.report("e0", &late);
+    world.run(30_000);
+    assert_eq!(world.finished.class_ended_ms, 30_000);
+}
