@@ -170,7 +170,7 @@ pub struct VideoTrack {
     /// Bits per second, if the publisher reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bitrate: Option<u64>,
-    /// Frames may be presented in another order than they are decoded (from the config).
+    /// Frames are presented in another order than they are decoded.
     #[serde(default)]
     pub b_frames: bool,
 }

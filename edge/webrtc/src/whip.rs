@@ -76,6 +76,7 @@ impl Server {
             simulcast: true,
             has_voice: true,
             queues: false,
+            refuses_b_frames: true,
             reconnects: publishing.reconnects,
             source: publishing.source,
             overlap: OVERLAP,

@@ -17,6 +17,11 @@ pub enum IngestError {
     /// Only the first audio track is converted to AAC.
     #[error("only the first audio track may be Opus; publish the others in AAC")]
     SecondOpus,
+    /// Viewers would get them in the wrong order.
+    #[error(
+        "the video has B-frames, which WebRTC cannot carry: set B-frames to 0 in the encoder, or publish over RTMP"
+    )]
+    BFrames,
     /// More tracks than the catalog may name.
     #[error(
         "the stream has more than {MAX_RENDITIONS} renditions besides its first video and audio tracks"

@@ -27,7 +27,7 @@ pub use self::{
 };
 use crate::{
     Adts, AudioCodec, Catalog, Codec, Content, Kind, OpusTrack, Packet, Sample, TrackInfo,
-    VideoCodec, VideoConfig, aac, converted, opus, video::black_track,
+    VideoCodec, VideoConfig, VideoTrack, aac, converted, opus, video::black_track,
 };
 
 /// How long the first samples wait for a decoder config, in ms of media time: one that the metadata
@@ -69,6 +69,10 @@ pub struct Ingest {
     video: Option<(Bytes, Arc<dyn VideoConfig>)>,
     /// The codec of `video`.
     video_codec: Option<VideoCodec>,
+    /// Frames have been reordered since `video` was set.
+    has_b_frames: bool,
+    /// The protocol has only one time for a frame.
+    refuses_b_frames: bool,
     audio: Option<Audio>,
     renditions: Renditions,
     /// The first catalog was returned.
@@ -109,6 +113,11 @@ impl Ingest {
     /// The publisher begins with one track, so its first samples need not wait for another.
     pub fn set_prompt(&mut self) {
         self.is_prompt = true;
+    }
+
+    /// The publisher's protocol cannot say that a frame is presented later than it is decoded.
+    pub fn refuse_b_frames(&mut self) {
+        self.refuses_b_frames = true;
     }
 
     /// The publisher sends its queue after a stall, and takes no requests for key frames.
@@ -180,6 +189,7 @@ impl Ingest {
             .map(packet.codec.kind(), packet.timestamp, wall);
         let sample = match packet.codec {
             Codec::Video(_) => {
+                self.note_order(composition, &data)?;
                 let mut ingested = self.resume_video(timestamp, key, &data);
                 let sample = self.video_sample(timestamp, key, composition, data, wall);
                 ingested.extend(sample.into_iter().flat_map(|sample| self.output(sample)));
@@ -243,6 +253,21 @@ impl Ingest {
         ingested
     }
 
+    /// Only the frames tell whether an encoder reorders them.
+    fn note_order(&mut self, composition: i64, frame: &[u8]) -> Result<(), IngestError> {
+        let is_reordered = |(_, config): &(_, Arc<dyn VideoConfig>)| {
+            config.b_frames()
+                && (composition != 0 || (!self.is_encrypted && config.is_b_frame(frame)))
+        };
+        if !self.has_b_frames && self.video.as_ref().is_some_and(is_reordered) {
+            if self.refuses_b_frames {
+                return Err(IngestError::BFrames);
+            }
+            (self.has_b_frames, self.changed) = (true, self.has_catalog);
+        }
+        Ok(())
+    }
+
     /// What must come before a frame that follows black video, so that it can be decoded.
     fn resume_video(&mut self, timestamp: u64, key: bool, data: &Bytes) -> Vec<Ingested> {
         let config = match &self.video {
@@ -270,6 +295,7 @@ impl Ingest {
         if current != Some(&config) && !config.is_empty() {
             let parsed = codec.parse_config(&config)?;
             (self.video, self.video_codec) = (Some((config, parsed)), Some(codec));
+            self.has_b_frames = false;
             self.repeater.forget_image();
             self.changed = self.has_catalog;
         }
@@ -424,7 +450,10 @@ impl Ingest {
         if let Some(((bytes, config), codec)) = self.video.as_ref().zip(self.video_codec) {
             tracks.push(TrackInfo::Video(match self.repeater.is_black() {
                 true => black_track(codec),
-                false => video_track(Kind::Video.track(), bytes.clone(), &**config, &metadata),
+                false => VideoTrack {
+                    b_frames: self.has_b_frames,
+                    ..video_track(Kind::Video.track(), bytes.clone(), &**config, &metadata)
+                },
             }));
         }
         let mut opus = None;

@@ -80,6 +80,31 @@ const BOTH: &str = "C avc1.64001e,mp4a.40.2";
 const NONE: [&str; 0] = [];
 
 #[test]
+fn only_its_frames_show_that_a_stream_has_b_frames() {
+    // Without composition times. A slice begins with its first macroblock and its type.
+    let [key, p, b] = [(0x17, 0x65, 0x88), (0x27, 0x41, 0x98), (0x27, 0x01, 0x9c)]
+        .map(|(tag, nal, slice)| body(&[tag, 1, 0, 0, 0], &[0, 0, 0, 2, nal, slice]));
+    for is_refused in [false, true] {
+        let mut ingest = Ingest::new();
+        ingest.set_prompt();
+        if is_refused {
+            ingest.refuse_b_frames();
+        }
+        push(&mut ingest, Kind::Video, 0, video_config());
+        let mut announced = |ms, frame: &Bytes| {
+            let ingested = ingest.media(Kind::Video, ms, frame.clone(), WALL).ok()?;
+            Some(match &ingested[0] {
+                Ingested::Catalog(catalog) => Some(catalog.video()?.b_frames),
+                _ => None,
+            })
+        };
+        assert_eq!(announced(0, &key), Some(Some(false)));
+        assert_eq!(announced(40, &p), Some(None));
+        assert_eq!(announced(80, &b), (!is_refused).then_some(Some(true)));
+    }
+}
+
+#[test]
 fn packets_of_a_simulcast_layer_stay_out_of_the_first_track() {
     let mut ingest = Ingest::new();
     ingest.metadata(object(json!({"videocodecid": 7})));

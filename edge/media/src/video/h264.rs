@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 pub use self::annex_b::{AccessUnit, picture_size, units as annex_b_units};
 use self::sps::Sps;
 use super::{Invalid, VideoConfig, check_size, nal};
+use crate::bits::BitReader;
 
 /// A parsed avcC record (ISO/IEC 14496-15 §5.3.3.1).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +71,17 @@ impl VideoConfig for Config {
 
     fn b_frames(&self) -> bool {
         self.b_frames
+    }
+
+    /// By the `slice_type` of its first slice (§7.3.3, Table 7-6).
+    fn is_b_frame(&self, frame: &[u8]) -> bool {
+        let slice_type = |unit: &[u8]| {
+            let mut bits = BitReader::new(&unit[1..]);
+            bits.ue()?; // first macroblock
+            bits.ue()
+        };
+        let first = self.units(frame).flatten().find(|unit| is_slice(unit));
+        matches!(first.and_then(slice_type), Some(1 | 6))
     }
 
     fn parameter_sets(&self) -> &Bytes {

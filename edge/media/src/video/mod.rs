@@ -121,8 +121,13 @@ pub trait VideoConfig: fmt::Debug + Send + Sync {
     /// Width and height in pixels, after cropping.
     fn size(&self) -> (u32, u32);
 
-    /// Frames may be presented in another order than they are decoded.
+    /// Frames may be presented in another order than they are decoded. Many encoders allow that without doing it.
     fn b_frames(&self) -> bool;
+
+    /// Whether it is a B-frame. `false` if that cannot be read.
+    fn is_b_frame(&self, _frame: &[u8]) -> bool {
+        false
+    }
 
     /// The parameter sets as they stand in a frame. Empty if the config has none.
     fn parameter_sets(&self) -> &Bytes;

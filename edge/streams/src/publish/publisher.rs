@@ -31,6 +31,8 @@ pub struct Options {
     pub simulcast: bool,
     /// It sends its queue after a stall, and takes no requests for key frames.
     pub queues: bool,
+    /// Its protocol has only one time for a frame.
+    pub refuses_b_frames: bool,
     /// It is an encoder that reconnects even after it was replaced.
     pub reconnects: bool,
     /// Its frames are end-to-end encrypted.
@@ -126,6 +128,9 @@ impl Streams {
             }
             if options.queues {
                 ingest.set_queueing();
+            }
+            if options.refuses_b_frames {
+                ingest.refuse_b_frames();
             }
             Ok(Publisher {
                 on_air: OnAir::new(self.rooms.clone(), room.clone(), stream.clone(), &permit),
