@@ -14,6 +14,7 @@ use longspan_access::auth::Denied;
 use longspan_proto::ids::{self, Room, Track};
 use longspan_rooms::{Action, Protocol, metrics::rejected};
 use longspan_streams::{
+    Streams,
     muxed::{Format, Video, Viewer},
     rare,
     subscribe::Selection,
@@ -77,7 +78,7 @@ pub(super) async fn file(
             denied = permit.ended() => return Err(denied.into()),
             viewer = streams.watch(&permit, rendition, format, video) => viewer?,
         };
-        let pieces = pieces(viewer, permit.ended());
+        let pieces = pieces(viewer, permit.ended(), streams.clone());
         match version {
             Version::HTTP_2 => pumped(&shared, pieces),
             _ => Body::from_stream(pieces),
@@ -130,20 +131,38 @@ fn video(parameter: Option<&str>) -> Result<Video, ApiError> {
     }
 }
 
-type Piece = Result<Bytes, Infallible>;
+type Piece = Result<Bytes, &'static str>;
 
-/// The stream, until it ends or the viewer's permit does.
+/// The stream, until it ends. If the viewer's permit ends or the edge leaves before, the response is aborted, so that the
+/// client does not take it for complete.
 fn pieces(
     viewer: Viewer,
     ended: impl Future<Output = Denied> + Send + 'static,
+    streams: Arc<Streams>,
 ) -> impl Stream<Item = Piece> + Send + 'static {
-    let ended = async { rejected(rare(ended).await.slug()) };
-    let pieces = stream::unfold(viewer, |mut viewer| async move {
-        let bytes = viewer.next_bytes().await?;
-        viewer.sent(bytes.len());
-        Some((Ok(bytes), viewer))
-    });
-    pieces.take_until(Box::pin(ended))
+    stream::unfold(
+        Some((viewer, Box::pin(rare(ended)), streams)),
+        |state| async move {
+            let (mut viewer, mut ended, streams) = state?;
+            let bytes = tokio::select! {
+                biased;
+                denied = &mut ended => {
+                    rejected(denied.slug());
+                    return (!matches!(denied, Denied::RoomEnded)).then(|| (Err(denied.slug()), None));
+                }
+                bytes = viewer.next_bytes() => bytes,
+            };
+            let Some(bytes) = bytes else {
+                // The connection first sends what it has buffered.
+                tokio::task::yield_now().await;
+                return streams
+                    .has_dismissed_viewers()
+                    .then_some((Err("going_away"), None));
+            };
+            viewer.sent(bytes.len());
+            Some((Ok(bytes), Some((viewer, ended, streams))))
+        },
+    )
 }
 
 /// The same for HTTP/2, where a client can stop to read one response and continue with others: the connection's write

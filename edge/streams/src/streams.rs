@@ -14,7 +14,7 @@ use longspan_relay::{
     node::{Handle, Verb},
     pools::Pool,
 };
-use longspan_rooms::{Room, Rooms, clock::Clock};
+use longspan_rooms::{Room, Rooms, clock::Clock, drain::AdmissionState};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -66,6 +66,16 @@ pub struct Streams {
 }
 
 impl Streams {
+    /// Whether the edge has ended its viewers because it stops or is drained. Their streams continue elsewhere.
+    pub fn has_dismissed_viewers(&self) -> bool {
+        let state = *self.rooms.admission.watch().borrow();
+        self.stop.is_cancelled()
+            || matches!(
+                state,
+                AdmissionState::Stopping | AdmissionState::DrainExpired
+            )
+    }
+
     /// Nothing happens in the background until [`run`](Streams::run).
     pub fn new(rooms: Arc<Rooms>, limits: Limits) -> Streams {
         crate::metrics::describe();

@@ -99,6 +99,14 @@ async fn members_are_closed_at_the_deadline_and_the_edge_runs_on() {
     assert_eq!(back.answer().await["t"], "ack");
 }
 
+/// The response ends without its last chunk.
+async fn assert_aborted(mut viewer: impl AsyncReadExt + Unpin) {
+    let mut rest = Vec::new();
+    let ended = timeout(CLOSE_DEADLINE, viewer.read_to_end(&mut rest)).await;
+    ended.expect("the viewer is ended").unwrap();
+    assert!(!rest.ends_with(b"\r\n0\r\n\r\n"), "it looks complete");
+}
+
 /// The URLs that an edge lists in `/edges`.
 async fn edges_of(logs: &Logs, edge: usize) -> Vec<String> {
     let edges: Value = logs.edges[edge].get("/edges").await;
@@ -136,10 +144,7 @@ async fn publishers_stay_and_viewers_have_time() {
     }
 
     backbone.controller.drain(EXPIRED);
-    let ended = async { while viewer.read(&mut bytes).await.unwrap() > 0 {} };
-    timeout(CLOSE_DEADLINE, ended)
-        .await
-        .expect("the viewer is ended");
+    assert_aborted(viewer).await;
     get_until(&backbone, playlist, |answer| answer.status == 307).await;
     let counted = |room: &Answer| {
         let stream = &room.json()["streams"][0];
@@ -193,8 +198,5 @@ async fn a_stopping_edge_sends_its_viewers_to_another_one() {
         "{}",
         refused.headers
     );
-    let ended = async { while viewer.read(&mut bytes).await.unwrap() > 0 {} };
-    timeout(CLOSE_DEADLINE, ended)
-        .await
-        .expect("the viewer is ended");
+    assert_aborted(viewer).await;
 }

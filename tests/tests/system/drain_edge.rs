@@ -301,12 +301,9 @@ mod soak {
 
         let refused = backbone.run(&["node", "drain", &sg.edge, "--reason", "too", "--detach"]);
         assert_ne!(refused.0, 0, "{refused:?}");
-        let why = format!(
-            "no other edge can accept the clients of {}: {} is also draining",
-            sg.edge, hk.edge
-        );
+        let why = format!("nothing can take over from node {}", sg.edge);
         assert!(refused.2.contains(&why), "{refused:?}");
-        let cordoned = backbone.run(&["node", "cordon", &sg.edge, "--reason", "too"]);
+        let cordoned = backbone.run(&["node", "cordon", &sg.edge, "--reason", "too", "--force"]);
         assert_eq!(cordoned.0, 0, "{cordoned:?}");
         assert_eq!(state(&backbone, &sg.edge).await["state"], "cordoned");
         runs_on(&mut far, 1_000).await;

@@ -70,17 +70,22 @@ impl Connection {
                 },
                 batch = viewer.next_batch() => match batch {
                     Some(batch) => self.send_batch(&batch, &viewer, &mut sent).await?,
+                    None if self.streams.has_dismissed_viewers() => return Err(self.dismiss()),
                     None => {
                         let _ = self.session.handle(Input::End);
                     }
                 },
                 server = &mut elsewhere => self.redirect(server),
                 denied = &mut ended => return Err(self.reject(PLAY_FAILED, denied.slug(), denied)),
-                () = &mut stop => {
-                    let _ = self.session.handle(Input::End);
-                }
+                () = &mut stop => return Err(self.dismiss()),
             }
         }
+    }
+
+    /// The stream continues elsewhere, so the player must not hear that it has ended.
+    fn dismiss(&mut self) -> Closed {
+        let why = "this edge is draining or stopping; play the stream again";
+        self.reject(PLAY_FAILED, "going_away", why)
     }
 
     /// A player that does not announce the stream's codec gets the compatible rendition, if there is one.
