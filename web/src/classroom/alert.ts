@@ -26,6 +26,11 @@ export function alertHere(): (text: string) => void {
     const { offsetWidth, offsetHeight } = alert;
     const within = (at: number, size: number) => `clamp(${MARGIN}px, ${at}px, 100% - ${size + MARGIN}px)`;
     alert.style.left = within(left + (width - offsetWidth) / 2, offsetWidth);
-    alert.style.top = within(top > offsetHeight + 2 * MARGIN ? top - offsetHeight - MARGIN : bottom + MARGIN, offsetHeight);
+    const y = top > offsetHeight + 2 * MARGIN ? top - offsetHeight - MARGIN : bottom + MARGIN;
+    alert.style.top = within(y, offsetHeight);
+    // On a phone the tabs are just above the chat's field.
+    const [own, tabs] = [alert.getBoundingClientRect(), byId("tabs").getBoundingClientRect()];
+    const coversTabs = own.top < tabs.bottom && own.bottom > tabs.top && own.left < tabs.right && own.right > tabs.left;
+    if (coversTabs) alert.style.top = within(tabs.top > offsetHeight + 2 * MARGIN ? tabs.top - offsetHeight - MARGIN : tabs.bottom + MARGIN, offsetHeight);
   };
 }

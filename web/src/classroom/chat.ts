@@ -3,7 +3,7 @@
 import * as schema from "../../client/src/classroom";
 import type { HistoryEntry } from "../../client/src/index";
 import { after } from "../../client/src/timers";
-import { byId } from "../shared/dom";
+import { byId, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { ChatLog } from "./chat-log";
 import { badge, type LessonContext, shortName } from "./context";
@@ -11,6 +11,8 @@ import { acrossReload } from "./reload";
 import { t } from "./text";
 
 const ECHO_MS = 10_000;
+/** In characters. The field takes more, because it would cut a long paste without a word. */
+const MAX_TEXT = 500;
 /** Of the history, a screenful is shown at once, and the rest after the slide and the video have had their turn. */
 const FIRST_LINES = 15;
 const REST_MS = 3_000;
@@ -32,6 +34,7 @@ export class Chat {
       event.preventDefault();
       void this.send();
     });
+    this.text.addEventListener("input", () => this.redraw());
     this.rule.addEventListener("click", () => void lesson.publish(schema.chatRule(!schema.isChatOpen(lesson.state))));
   }
 
@@ -61,6 +64,9 @@ export class Chat {
     const disabled = (!isOpen || isMuted) && !isTeacher;
     setControl(this.text, { disabled });
     this.text.placeholder = isMuted ? t("chatMutedYou") : disabled ? t("chatClosed") : group ? t("writeGroup", group.title) : t("write");
+    // A draft hides the placeholder.
+    const excess = this.text.value.trim().length - MAX_TEXT;
+    update(byId("unsendable"), [disabled && this.text.value !== "" ? this.text.placeholder : excess > 0 && t("tooLong", excess)]);
     this.rule.ariaLabel = this.rule.title = isOpen ? t("closeChat") : t("openChat");
     this.rule.classList.toggle("on", !isOpen);
     shown.draw();
@@ -68,7 +74,7 @@ export class Chat {
 
   private async send(): Promise<void> {
     const text = this.text.value.trim();
-    if (!text || this.text.disabled || this.text.readOnly) return;
+    if (!text || text.length > MAX_TEXT || this.text.disabled || this.text.readOnly) return;
     this.text.value = "";
     this.live.isFollowing = true;
     const { me, name, group } = this.lesson;

@@ -34,6 +34,7 @@ export const chinese: Record<Key, string> = {
   startVideo: "开启视频", stopVideo: "停止视频", stopSharing: "停止共享", speak: "开启音视频",
   teach: "上台",
   invited: "老师邀请你上台", teachTitle: "检查音频和视频", studioHint: "房间里的所有人都能看到并听到你。",
+  music: "音乐模式：立体声，关闭语音降噪。请佩戴耳机。",
   chooseCamera: "摄像头", chooseMic: "麦克风", noCamera: "不使用摄像头", level: "输入音量", start: "立即上台", notNow: "暂不",
   asking: "请在浏览器提示时允许访问摄像头和麦克风。",
   "device.busy": "{0}被其他应用占用。", "device.missing": "{0}未连接。", "device.denied": "浏览器已禁止访问{0}。",
@@ -50,6 +51,7 @@ export const chinese: Record<Key, string> = {
 
   theClass: "课堂", chat: "聊天", people: "成员", board: "白板", poll: "投票",
   chatUnavailable: "聊天、白板和投票暂时不可用，将自动恢复。音频和视频不受影响。",
+  tooLong: "消息太长，请删去 {0} 个字符",
   write: "发送给所有人", message: "消息", send: "发送", closeChat: "关闭聊天", openChat: "开启聊天", chatClosed: "老师已关闭聊天",
   gap: "此处可能缺少部分消息。", roomLeft: "已与房间断开连接：{0}。", notDone: "操作失败：{0}",
   muteAll: "全体静音", unmuteAll: "解除全体静音", here: "{0} 人在线", yourName: "你的名字",
@@ -93,6 +95,7 @@ export const chinese: Record<Key, string> = {
   "failed.forbidden": "你没有执行此操作的权限。", "failed.full": "课堂的存储空间已满，请清空不再需要的页面。",
   "failed.pollEnded": "投票已结束，你的选择未被计入。",
   "failed.conflict": "其他人刚刚做了更改，请重试。", "failed.busy": "操作过于频繁，请重试。", "failed.tooLarge": "内容过大，无法发送。",
+  wipeTitle: "为所有人清空本页？", wipeHint: "刷新页面之前可以撤销。",
   undo: "撤销", "tool.eraser": "橡皮擦",
   tools: "工具", "tool.pen": "画笔", "tool.pointer": "激光笔", "tool.text": "文字", "tool.arrow": "箭头", "tool.rectangle": "矩形", "tool.ellipse": "椭圆",
   slides: "课件", whiteboard: "白板", pages: "{0} 页", showDeck: "展示", addSlides: "添加 PDF 或图片",

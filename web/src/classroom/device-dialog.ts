@@ -6,6 +6,7 @@ import { byId } from "../shared/dom";
 import { deviceProblems } from "./context";
 import { dialogById } from "./dialog";
 import { Meter } from "./meter";
+import { acrossReload } from "./reload";
 import { type Key, t } from "./text";
 
 export type Device = "camera" | "microphone";
@@ -15,7 +16,9 @@ export interface Opened { media: MediaStream | null; problems: Problems }
 
 /** The choice of no camera. */
 const NONE = "none";
-const MICROPHONE = { echoCancellation: true, noiseSuppression: true, autoGainControl: true };
+const SPEECH = { echoCancellation: true, noiseSuppression: true, autoGainControl: true };
+/** The filters for speech take a held note for noise. */
+export const MUSIC = { channelCount: 2, echoCancellation: false, noiseSuppression: false, autoGainControl: false };
 const STATES: Record<string, DeviceState> = { media_busy: "busy", media_missing: "missing", media_denied: "denied" };
 
 export const tracksOf = (media: MediaStream | null, device: Device) => (device === "camera" ? media?.getVideoTracks() : media?.getAudioTracks()) ?? [];
@@ -30,7 +33,8 @@ export class DeviceDialog {
   private readonly again = byId("try-again");
   /** The devices that the user chose, by ID; "": the default. */
   private readonly chosen = { camera: "", microphone: "" };
-  private wantsCamera = true;
+  private readonly music = byId<HTMLInputElement>("music");
+  wantsCamera = true;
   private shown: Opened | null = null;
   /** What the page sends meanwhile: its tracks are not ended here. */
   private sent: MediaStream | null = null;
@@ -49,6 +53,8 @@ export class DeviceDialog {
         void this.acquire();
       });
     }
+    this.music.checked = acrossReload("music", () => this.music.checked) ?? false;
+    this.music.addEventListener("change", () => void this.acquire());
     this.go.addEventListener("click", () => this.close(this.shown));
     this.again.addEventListener("click", () => void this.acquire());
     byId("not-now").addEventListener("click", () => this.cancel());
@@ -90,7 +96,9 @@ export class DeviceDialog {
     const present = isChosen ? (await navigator.mediaDevices.enumerateDevices()).map(({ deviceId }) => deviceId) : [];
     const constraints = (device: Device, defaults: MediaTrackConstraints) => (
       devices.includes(device) && { ...defaults, ...(this.chosen[device] && present.includes(this.chosen[device]) && { deviceId: { exact: this.chosen[device] } }) });
-    const { media, errors } = await openAvailableMedia({ audio: constraints("microphone", MICROPHONE), video: constraints("camera", CAMERA) });
+    const isMusic = this.music.checked;
+    const { media, errors } = await openAvailableMedia({ audio: constraints("microphone", isMusic ? MUSIC : SPEECH), video: constraints("camera", CAMERA) });
+    if (isMusic) for (const track of tracksOf(media, "microphone")) track.contentHint = "music";
     const stateOf = ({ code }: LongspanError) => STATES[code] ?? "failed";
     return { media, problems: { ...(errors.audio && { microphone: stateOf(errors.audio) }), ...(errors.video && { camera: stateOf(errors.video) }) } };
   }

@@ -32,6 +32,7 @@ export const english = {
   startVideo: "Start video", stopVideo: "Stop video", stopSharing: "Stop sharing", speak: "Join with audio and video",
   teach: "Join stage",
   invited: "The teacher invited you to the stage", teachTitle: "Check your audio and video", studioHint: "Everyone in the room will see and hear you.",
+  music: "Music: stereo, without the filters for speech. Use headphones.",
   chooseCamera: "Camera", chooseMic: "Microphone", noCamera: "No camera", level: "Input level", start: "Join now", notNow: "Not now",
   asking: "Allow access to your camera and microphone when your browser asks.",
   "device.busy": "{0} is in use by another application.", "device.missing": "{0} is not connected.", "device.denied": "{0} access is blocked in the browser.",
@@ -48,6 +49,7 @@ export const english = {
 
   theClass: "Class", chat: "Chat", people: "People", board: "Board", poll: "Poll",
   chatUnavailable: "Chat, the whiteboard and polls are unavailable, and will return automatically. Audio and video are not affected.",
+  tooLong: "This message is too long. Characters to remove: {0}",
   write: "Message everyone", message: "Message", send: "Send", closeChat: "Disable chat", openChat: "Enable chat", chatClosed: "The teacher has disabled chat",
   gap: "Some messages may be missing here.", roomLeft: "Disconnected from the room: {0}.", notDone: "Action failed: {0}",
   muteAll: "Mute all", unmuteAll: "Unmute all", here: "{0} here", yourName: "Your name",
@@ -91,6 +93,7 @@ export const english = {
   "failed.forbidden": "You are not allowed to do that.", "failed.full": "The class has no space left for this. Clear pages that you no longer need.",
   "failed.pollEnded": "The poll has ended. Your vote was not counted.",
   "failed.conflict": "Someone else has just changed this. Try again.", "failed.busy": "Too much was sent at once. Try again.", "failed.tooLarge": "This is too large to send.",
+  wipeTitle: "Clear this page for everyone?", wipeHint: "Undo restores it until you reload.",
   undo: "Undo", "tool.eraser": "Eraser",
   tools: "Tool", "tool.pen": "Pen", "tool.pointer": "Pointer", "tool.text": "Text", "tool.arrow": "Arrow", "tool.rectangle": "Rectangle", "tool.ellipse": "Ellipse",
   slides: "Slides", whiteboard: "Whiteboard", pages: "Pages: {0}", showDeck: "Show", addSlides: "Add a PDF or images",

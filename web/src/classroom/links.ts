@@ -2,8 +2,10 @@
 
 export interface Part { text: string; href?: string }
 
-/** Chinese text follows a link without a space, so its punctuation ends the link too. */
-const CANDIDATE = /\b(?:https?:\/\/|www\.(?=\w))[^\s<>"\u2018-\u201f\u3000-\u303f\uff00-\uffef]+/gi;
+/** Chinese, Japanese and Korean letters. */
+const CJK = "\\u3040-\\u30ff\\u3400-\\u9fff\\uac00-\\ud7af";
+/** Such text follows a link without a space. It ends the link unless it begins a part of it, as in `/wiki/分数`. */
+const CANDIDATE = new RegExp(`\\b(?:https?:/(?=/)|www\\.(?=\\w))(?:[/=#][${CJK}]+|[^\\s<>"\\u2018-\\u201f\\u3000-\\u303f\\uff00-\\uffef${CJK}])+`, "gi");
 
 /** The text in parts. Only `http` and `https` URLs become links. */
 export function withLinks(text: string): Part[] {

@@ -8,7 +8,7 @@ import { byId, element } from "../shared/dom";
 import { userToken } from "./api";
 import { screenIn, streamIn } from "./breakout";
 import { type LessonContext, refusalText } from "./context";
-import { type Device, DeviceDialog, type Opened, type Problems, stop, tracksOf } from "./device-dialog";
+import { type Device, DeviceDialog, MUSIC, type Opened, type Problems, stop, tracksOf } from "./device-dialog";
 import { Meter } from "./meter";
 import { acrossReload } from "./reload";
 import { drawControls } from "./studio-controls";
@@ -22,7 +22,7 @@ const SPEECH_PAUSE_MS = 2_000;
 /** A larger screen is scaled down: phones decode no more, and edges convert at most 4096×2304 pixels. */
 const SHARED_VIDEO = { width: { max: 2_560 }, height: { max: 1_600 }, frameRate: { max: 15 } };
 /** Browsers would treat it as speech from a microphone. The class's own voices are left out of a whole system's audio. */
-const SHARED_AUDIO = { channelCount: 2, echoCancellation: false, noiseSuppression: false, autoGainControl: false, restrictOwnAudio: true };
+const SHARED_AUDIO = { ...MUSIC, restrictOwnAudio: true };
 
 /** Failures whose cause is unknown. They usually pass, as after a device wakes. */
 const NETWORK_ERRORS = ["connection_lost", "no_answer"];
@@ -54,6 +54,9 @@ export class Studio {
   private hasEncoder = true;
   /** A reload has ended what this tab sent, and the user has not been asked to go on yet. */
   private wasLive: boolean = acrossReload("live", () => this.isLive || this.wasLive) ?? false;
+  /** The devices that the user had turned off before that reload. */
+  private readonly wereOff: Partial<Record<Device, boolean>> = acrossReload("off", () => (
+    this.isLive ? { microphone: !this.isMicOn, camera: tracksOf(this.media, "camera").length === 0 && !this.problems.camera } : this.wereOff)) ?? {};
   /** As of the last update: the room, the number of the breakout room, the message log and the invitation to the stage. */
   private last = { room: "", group: 0, log: "", invitation: null as number | null };
 
@@ -133,11 +136,13 @@ export class Studio {
   /** Shows the devices, and goes on stage if the user wants to. */
   private async ask(title: Key, takesFocus = true): Promise<void> {
     if (this.lesson.isTeacher) this.lesson.moderation.restoreSelf();
+    const off = title === "offAir" ? this.wereOff : {};
+    if (off.camera) this.dialog.wantsCamera = false;
     const opened = await this.dialog.open(title, null, takesFocus);
     // Otherwise the class would keep waiting for her.
     if (!opened?.media && title === "offAir" && this.lesson.isTeacher) void this.lesson.publish(schema.stage(this.lesson.me, null));
     if (!opened?.media) return;
-    this.isMicOn = true;
+    this.isMicOn = !off.microphone;
     const publisher = this.publish(streamIn(this.lesson.me, this.last.group), opened.media, "camera", (event) => {
       if (publisher === this.publisher) this.receive(event);
     });

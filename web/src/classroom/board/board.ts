@@ -5,6 +5,7 @@ import type { Ev } from "../../../client/src/index";
 import { byId, update } from "../../shared/dom";
 import { setControl } from "../../shared/focus";
 import { userToken } from "../api";
+import { offer } from "../choice-dialog";
 import type { LessonContext } from "../context";
 import { expand } from "../layout";
 import { sheetIn } from "../shown-state";
@@ -61,7 +62,10 @@ export class Board implements Surface {
     expand("overview", isLarge.matches);
     byId("page-back").addEventListener("click", () => this.turnTo(this.page.page - 1));
     byId("page-on").addEventListener("click", () => this.turnTo(this.page.page + 1));
-    byId("wipe").addEventListener("click", () => edits.clear(this.sheet));
+    byId("wipe").addEventListener("click", () => {
+      const { sheet } = this;
+      offer(t("wipeTitle"), t("wipeHint"), [{ id: "wipe-now", text: t("wipe"), isDangerous: true, run: () => edits.clear(sheet) }]);
+    });
     byId("undo").addEventListener("click", () => edits.undo(this.sheet));
     document.addEventListener("keydown", (event) => {
       const { key, altKey, ctrlKey, metaKey, shiftKey } = event;

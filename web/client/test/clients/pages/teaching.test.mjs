@@ -37,6 +37,8 @@ test("a teacher teaches a student on a phone", async (t) => {
     await drag(teacher, "pen", [10, 10], [90, 10]);
     await click(teacher, "[data-member=anna] [data-action=pen]");
     await is(anna, "she has the pen", "seen('#toolbox') !== null");
+    assert.ok(await run(anna, `[...document.querySelectorAll("#toolbox button")].map((it) => it.getBoundingClientRect())
+      .every(({ width, height, right }) => width === 0 || (width >= 44 && height >= 44 && right <= innerWidth))`), "the tools fit a finger");
     await drag(anna, "pen", [10, 30], [90, 30]);
     await strokes(2);
     await drag(anna, "eraser", [50, 5], [50, 40]);
@@ -45,10 +47,21 @@ test("a teacher teaches a student on a phone", async (t) => {
     await is(anna, "the pen is taken back", "seen('#toolbox') === null");
     await write(teacher, [70, 20], "异分母分数相加要先通分");
     await strokes(3);
-    for (const [button, count] of [["#wipe", 0], ["#undo", 3], ["#undo", 1]]) {
+    for (const [button, count] of [["#wipe", 3], ["#wipe-now", 0], ["#undo", 3], ["#undo", 1]]) {
       await click(teacher, button);
       await strokes(count);
     }
+  });
+
+  await t.test("a draft that cannot be sent stays, with the reason", async () => {
+    await say(anna, "x".repeat(503));
+    await run(anna, `$("#text").dispatchEvent(new Event("input"))`);
+    await is(anna, "it is too long", `seen("#unsendable")?.endsWith(" 3") && $("#text").value.length === 503`);
+    await click(teacher, "#chat-rule");
+    await is(anna, "the chat is closed", `seen("#unsendable") === "The teacher has disabled chat"`);
+    await run(anna, `$("#text").value = ""`);
+    await click(teacher, "#chat-rule");
+    await is(anna, "she can write", `!seen("#unsendable") && !$("#text").disabled`);
   });
 
   await t.test("a caption has no unfinished pinyin", async () => {
@@ -71,11 +84,19 @@ test("a teacher teaches a student on a phone", async (t) => {
     await say(teacher, "Still there?");
     await run(teacher, `for (let n = 0; n < 3; n++) $("#page-on").click()`);
     await is(teacher, "it shows", `$("#page").dataset.page === "4" && seen("#messages .unsent").includes("Still there?")`);
+    for (const button of ["#mic", "#camera"]) await click(teacher, button);
     await teacher.call("Page.reload");
     await is(teacher, "she is told that she is off air", `!window.isCut && seen("#studio-title")?.includes("Nobody sees") && $("#text").value === "Still there?"`);
     await strokes(2);
     await click(teacher, "#go");
     await is(teacher, "she is back", `seen("#sending") === "You are on stage."`);
+    await is(teacher, "her devices are still off", `seen("#mic") === "Unmute" && seen("#camera") === "Start video"`);
+  });
+
+  await t.test("music is sent without the filters for speech", async () => {
+    for (const button of ["#devices", "#music"]) await click(teacher, button);
+    await is(teacher, "the microphone is opened again", `$("#preview").srcObject?.getAudioTracks().some((it) => it.contentHint === "music")`);
+    await click(teacher, "#go");
   });
 
   await t.test("a refusal is shown at its button, and an expired link instead of the class", async () => {
