@@ -100,9 +100,10 @@ impl Service {
         };
         if registration.r#type() == JobType::JtParticipant
             || registration.agent_name.len() > MAX_IDENTITY
+            || registration.deployment.len() > MAX_IDENTITY
         {
             return Err(format!(
-                "its jobs must be for rooms or publishers, and its name have at most {MAX_IDENTITY} bytes"
+                "its jobs must be for rooms or publishers, and its name and deployment have at most {MAX_IDENTITY} bytes"
             ));
         }
         let node = &self.streams.node;
@@ -112,6 +113,7 @@ impl Service {
             key: worker.key.clone(),
             is_per_publisher: registration.r#type() == JobType::JtPublisher,
             agent_name: registration.agent_name,
+            deployment: registration.deployment,
             is_available: true,
             ..AgentWorker::default()
         };

@@ -39,7 +39,7 @@ pub(crate) struct Ticket {
     pub began: Option<u64>,
     /// The edge that has the session.
     pub edge: Option<NodeId>,
-    /// Its profile, if that is no longer the token's.
+    /// The [changes](Profile::changes_from) of its profile, if that is no longer the token's.
     pub profile: Option<Profile>,
 }
 

@@ -73,6 +73,34 @@ impl Profile {
         Ok(())
     }
 
+    /// Itself without the metadata and attributes that `first` has too, for a token that holds both. An attribute that was
+    /// removed is empty.
+    pub fn changes_from(&self, first: &Profile) -> Profile {
+        let mut changes = self.clone();
+        if self.metadata == first.metadata {
+            changes.metadata.clear();
+        }
+        for (key, value) in &first.attributes {
+            if changes.attributes.entry(key.clone()).or_default() == value {
+                changes.attributes.remove(key);
+            }
+        }
+        changes
+    }
+
+    /// The inverse of [`changes_from`](Profile::changes_from).
+    pub fn with_changes(&self, mut changes: Profile) -> Profile {
+        if changes.metadata.is_empty() {
+            changes.metadata.clone_from(&self.metadata);
+        }
+        for (key, value) in &self.attributes {
+            let changed = changes.attributes.entry(key.clone());
+            changed.or_insert_with(|| value.clone());
+        }
+        changes.attributes.retain(|_, value| !value.is_empty());
+        changes
+    }
+
     /// Takes the parts of a permission that the room's rights lack.
     pub fn set_permission(&mut self, permission: &ParticipantPermission) {
         self.can_subscribe = permission.can_subscribe;
@@ -163,6 +191,21 @@ mod tests {
         );
         assert_eq!((&*profile.name, &*profile.metadata), ("Anna", "m"));
         assert_eq!(profile.attributes, map(&[("b", "2")]));
+    }
+
+    #[test]
+    fn a_refreshed_token_holds_only_the_changes() {
+        let profile = |metadata: &str, attributes: &[(&str, &str)]| Profile {
+            metadata: metadata.into(),
+            attributes: (attributes.iter().map(|&(k, v)| (k.into(), v.into()))).collect(),
+            ..Profile::default()
+        };
+        let first = profile("long", &[("kept", "1"), ("gone", "2"), ("hand", "down")]);
+        let now = profile("long", &[("kept", "1"), ("hand", "up"), ("new", "3")]);
+        let changes = now.changes_from(&first);
+        let expected = profile("", &[("gone", ""), ("hand", "up"), ("new", "3")]);
+        assert_eq!(changes, expected);
+        assert_eq!(first.with_changes(changes), now);
     }
 
     #[test]

@@ -316,9 +316,30 @@ fn describe(request: &AddTrackRequest, sid: String) -> TrackInfo {
     }
 }
 
+/// The track for its publisher, which always learns a codec: the Swift SDK sends the one that is named.
+pub(crate) fn with_codec(mut track: TrackInfo) -> TrackInfo {
+    let codecs = track.codecs.iter_mut().map(|it| &mut it.mime_type);
+    for mime_type in codecs.chain([&mut track.mime_type]) {
+        if mime_type.is_empty() {
+            *mime_type = "video/VP8".to_owned();
+        }
+    }
+    track
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_client_that_names_no_codec_is_told_one() {
+        let all = &mut Publications::new("anna");
+        let track = with_codec(add(all, "a", TrackType::Video, TrackSource::Camera).unwrap());
+        assert_eq!(
+            [&track.mime_type, &track.codecs[0].mime_type],
+            ["video/VP8"; 2]
+        );
+    }
 
     fn add(
         all: &mut Publications,

@@ -1,7 +1,7 @@
 //! What a client offers to send or to take (SDP, RFC 8866), and what this edge answers.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -256,9 +256,11 @@ pub(super) fn invalid(why: impl ToString) -> OfferError {
 /// Answers the first or a later offer.
 pub(super) fn answer(rtc: &mut Rtc, offer: SdpOffer) -> Result<Answer, OfferError> {
     let mids = note_new(rtc, offer.media_lines.iter().map(|line| line.mid()));
+    let offered = offer.to_sdp_string();
     let answer = rtc.sdp_api().accept_offer(offer).map_err(invalid)?;
     let lines = lines(rtc, mids);
-    let sdp = in_pairs(with_stereo(&answer.to_sdp_string()), rtc, &lines);
+    let sdp = with_levels(&answer.to_sdp_string(), &offered);
+    let sdp = in_pairs(with_stereo(&sdp), rtc, &lines);
     let sdp = prefer_codec(&sdp, |_| "H264");
     Ok(Answer { sdp, lines })
 }
@@ -343,6 +345,23 @@ pub(super) fn reset_resends(stream: &mut str0m::rtp::StreamTx) {
 /// Without these parameters Opus is mono (RFC 7587 §6.1). str0m offers RED only with its own parameters of Opus.
 pub(super) fn with_stereo(answer: &str) -> String {
     answer.replace("useinbandfec=1", "useinbandfec=1;stereo=1;sprop-stereo=1")
+}
+
+/// Answers H.264 at the levels that were offered, since the edge decodes nothing. An iPhone sets its encoder to the level of
+/// the answer, and encodes no 1080p at str0m's 3.1.
+fn with_levels(answer: &str, offer: &str) -> String {
+    /// The payload type of an `a=fmtp` line, and its profile and level (RFC 6184 §8.1).
+    fn profile_level(line: &str) -> Option<(&str, &str)> {
+        let (pt, parameters) = line.strip_prefix("a=fmtp:")?.split_once(' ')?;
+        Some((pt, parameters.split_once("profile-level-id=")?.1.get(..6)?))
+    }
+    let offered = BTreeMap::from_iter(offer.lines().filter_map(profile_level));
+    let raised = |line: &str| {
+        let (pt, own) = profile_level(line)?;
+        Some(line.replace(own, offered.get(pt)?))
+    };
+    let lines = answer.split_inclusive('\n');
+    (lines.map(|line| raised(line).unwrap_or_else(|| line.to_owned()))).collect()
 }
 
 /// Puts first the codec that `preferred` names for a media section, because a client sends the first of the answer. The
@@ -500,6 +519,7 @@ mod tests {
                 answer.contains("m=video 9 UDP/TLS/RTP/SAVPF 97 96\r\n"),
                 "{answer}"
             );
+            assert!(answer.contains(&format!("-id={profile}")), "{answer}");
             assert!(answer.contains("192.0.2.1 8189 typ host"), "{answer}");
             assert!(
                 answer.contains(";stereo=1") && answer.contains("sprop-stereo=1"),

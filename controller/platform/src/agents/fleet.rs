@@ -86,7 +86,7 @@ impl Fleet {
         let kinds = BTreeSet::from_iter(
             self.workers
                 .values()
-                .map(|(it, _)| (&*it.agent_name, it.is_per_publisher)),
+                .map(|(it, _)| (&it.agent_name, &it.deployment, it.is_per_publisher)),
         );
         let reported = self
             .workers
@@ -145,7 +145,11 @@ impl Fleet {
                     .into_iter()
                     .chain(publishers.iter().copied().map(Some));
                 let subjects = subjects.filter(|publisher| {
-                    kinds.contains(&(&*dispatch.agent_name, publisher.is_some()))
+                    kinds.contains(&(
+                        &dispatch.agent_name,
+                        &dispatch.deployment,
+                        publisher.is_some(),
+                    ))
                 });
                 wanted
                     .extend(subjects.map(|publisher| (job(name, room, dispatch, publisher), room)));
@@ -229,6 +233,7 @@ impl Fleet {
     ) -> Option<String> {
         let fits = |(it, heard): &&(AgentWorker, Instant)| {
             (&it.agent_name, it.is_per_publisher) == (&job.agent_name, job.participant.is_some())
+                && it.deployment == job.deployment
                 && it.is_available
                 && now < *heard + STALE
                 && !it.declined.contains(&job.id)
@@ -309,6 +314,7 @@ fn job(name: &RoomName, room: &AgentRoom, dispatch: &Dispatch, publisher: Option
         metadata: dispatch.metadata.clone(),
         attributes: dispatch.attributes.clone().into_iter().collect(),
         agent_name: dispatch.agent_name.clone(),
+        deployment: dispatch.deployment.clone(),
         ..Job::default()
     }
 }

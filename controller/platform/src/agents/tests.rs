@@ -148,3 +148,21 @@ fn a_named_agent_needs_a_dispatch_and_is_no_publisher_for_others() {
     world.room.control.dispatches.clear();
     assert_eq!(world.run(1), ["near", "near"]);
 }
+
+#[test]
+fn a_dispatch_goes_only_to_the_workers_of_its_deployment() {
+    for (deployment, worker) in [("", "far"), ("staging", "near")] {
+        let mut world = World::new();
+        for worker in &mut world.workers {
+            worker.agent_name = "tutor".into();
+        }
+        world.workers[2].deployment = "staging".into();
+        world.room.control.dispatches.push(Dispatch {
+            id: "AD_1".into(),
+            agent_name: "tutor".into(),
+            deployment: deployment.into(),
+            ..Default::default()
+        });
+        assert_eq!(world.run(5), [worker]);
+    }
+}

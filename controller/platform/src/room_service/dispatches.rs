@@ -29,12 +29,14 @@ impl Services {
         }
         let CreateAgentDispatchRequest {
             agent_name,
+            deployment,
             metadata,
             attributes,
             ..
         } = request;
         let dispatch = new_dispatch(&RoomAgentDispatch {
             agent_name,
+            deployment,
             metadata,
             attributes,
             ..Default::default()
@@ -101,6 +103,7 @@ impl Services {
             }),
             id: dispatch.id,
             agent_name: dispatch.agent_name,
+            deployment: dispatch.deployment,
             room: title_of(&room.room),
             metadata: dispatch.metadata,
             attributes: dispatch.attributes.into_iter().collect(),

@@ -31,6 +31,7 @@ pub(super) fn new_dispatch(request: &RoomAgentDispatch) -> Dispatch {
     Dispatch {
         id: format!("AD_{:016x}", rand::random::<u64>()),
         agent_name: request.agent_name.clone(),
+        deployment: request.deployment.clone(),
         metadata: request.metadata.clone(),
         attributes: request.attributes.clone().into_iter().collect(),
         created_ms: unix_ms(),

@@ -12,7 +12,7 @@ use super::{
     tls::{Tls, Verification},
 };
 
-/// Times are in seconds.
+/// Times are in seconds, unless stated otherwise.
 const DEFAULTS: [(&str, &str); 5] = [
     ("application_name", "longspan"),
     // For each address of a host, so that a transaction has time to try another.
@@ -20,8 +20,8 @@ const DEFAULTS: [(&str, &str); 5] = [
     // Probes keep an idle connection open in a NAT, and notice a server that has vanished.
     ("keepalives_idle", "5"),
     ("keepalives_interval", "5"),
-    // A connection is closed when its data or probes stay unacknowledged for this long.
-    ("tcp_user_timeout", "15"),
+    // A connection is closed when its data or probes stay unacknowledged for this long, in ms.
+    ("tcp_user_timeout", "15000"),
 ];
 
 /// The driver reads these.
@@ -328,14 +328,18 @@ mod tests {
     #[test]
     fn the_timeouts_of_a_url_replace_the_defaults() {
         for (query, seconds) in [
-            ("", [2, 5]),
-            ("connect_timeout=4&keepalives_idle=60", [4, 60]),
+            ("", [2, 5, 15]),
+            (
+                "connect_timeout=4&keepalives_idle=60&tcp_user_timeout=3000",
+                [4, 60, 3],
+            ),
         ] {
             let options = Options::new(&format!("postgres://ann@db?{query}"), None).unwrap();
             let (_, config) = &options.servers[0];
             let times = [
                 *config.get_connect_timeout().unwrap(),
                 config.get_keepalives_idle(),
+                *config.get_tcp_user_timeout().unwrap(),
             ];
             assert_eq!(times.map(|time| time.as_secs()), seconds);
         }

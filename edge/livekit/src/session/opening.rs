@@ -90,10 +90,10 @@ impl Session {
             ..profile
         };
         let (profile, mut rights) = (
-            ticket
-                .profile
-                .clone()
-                .unwrap_or_else(|| first_profile.clone()),
+            match ticket.profile.clone() {
+                Some(changes) => first_profile.with_changes(changes),
+                None => first_profile.clone(),
+            },
             permit.rights(),
         );
         // It replaces a known session of its identity, whatever the clock of that one's edge.
@@ -268,11 +268,12 @@ impl Session {
 
     /// Sends the token with which the client resumes or joins again, if the last one is old or outdated.
     pub(super) fn refresh_token(&mut self) {
-        let profile = Some(&self.profile).filter(|it| **it != self.first_profile);
+        let profile = (self.profile != self.first_profile)
+            .then(|| self.profile.changes_from(&self.first_profile));
         let is_recent = self
             .refreshed
             .is_some_and(|at| at.elapsed() < TOKEN_LIFETIME / 2);
-        if is_recent && self.ticket.profile.as_ref() == profile {
+        if is_recent && self.ticket.profile == profile {
             return;
         }
         let streams = &self.service.streams;
@@ -280,7 +281,7 @@ impl Session {
             token: std::mem::take(&mut self.ticket.token),
             began: self.ticket.began,
             edge: Some(streams.node.id().clone()),
-            profile: profile.cloned(),
+            profile,
         };
         let json = serde_json::to_string(&self.ticket).unwrap_or_default();
         if let Some(token) = streams.rooms.steering.seal_session(json, TOKEN_LIFETIME) {

@@ -18,7 +18,7 @@ use longspan_rooms::metrics::rejected;
 use prost::Message;
 
 use super::{End, Session};
-use crate::{client::new_sid, meeting::Command};
+use crate::{client::new_sid, meeting::Command, publications::with_codec};
 
 /// A client's requests are read at this pace, after a burst: 5 offers, 10 changes that the whole room is told of, or 200
 /// other messages a second, and 1 MB.
@@ -189,7 +189,7 @@ impl Session {
         match added {
             Ok(track) => self.send(Response::TrackPublished(TrackPublishedResponse {
                 cid: request.cid,
-                track: Some(track),
+                track: Some(with_codec(track)),
             })),
             Err(why) => {
                 tracing::info!(room = %self.room.name(), why, "a LiveKit client's track is refused");

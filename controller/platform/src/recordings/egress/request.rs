@@ -84,6 +84,7 @@ fn destination(s3: S3Upload) -> Result<Destination, String> {
         s3.region
     };
     let endpoint = match s3.endpoint.trim() {
+        "" if region.starts_with("cn-") => format!("https://s3.{region}.amazonaws.com.cn"),
         "" => format!("https://s3.{region}.amazonaws.com"),
         url if url.parse::<Uri>().is_ok_and(|url| url.scheme().is_some()) => url.to_owned(),
         host => format!("https://{host}"),
@@ -133,9 +134,10 @@ mod tests {
 
     #[test]
     fn a_bucket_is_in_the_host_only_of_a_domain() {
-        let url = |endpoint: &str| {
+        let url_in = |endpoint: &str, region: &str| {
             let s3 = S3Upload {
                 endpoint: endpoint.into(),
+                region: region.into(),
                 bucket: "b".into(),
                 access_key: "a".into(),
                 secret: "s".into(),
@@ -144,6 +146,8 @@ mod tests {
             let (settings, secret) = destination(s3).unwrap();
             stores::bucket_of(&settings, secret).url
         };
+        let (url, china) = (|endpoint| url_in(endpoint, ""), url_in("", "cn-north-1"));
+        assert_eq!(china, "https://b.s3.cn-north-1.amazonaws.com.cn");
         assert_eq!(url(""), "https://b.s3.us-east-1.amazonaws.com");
         assert_eq!(url("http://minio:9000"), "http://minio:9000/b");
         assert_eq!(url("192.0.2.1"), "https://192.0.2.1/b");

@@ -144,6 +144,9 @@ pub struct Dispatch {
     pub id: String,
     /// The name under which its workers register.
     pub agent_name: String,
+    /// The deployment of those workers. Empty: production.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub deployment: String,
     /// The application's text for the agent.
     pub metadata: String,
     /// See `metadata`.
