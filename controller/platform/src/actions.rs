@@ -2,6 +2,8 @@
 //!
 //! Several nodes deliver each action, at any time. It changes its room only once. A receipt keeps it from being audited again.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use longspan_api::moderation::{self, YEAR};
 use longspan_clock::unix_ms;
 use longspan_core::{parse, state::query};
@@ -111,7 +113,11 @@ impl Actions {
             }
             Ok(recorded.applies)
         });
-        recorded.await
+        let (applies, now_ms) = (recorded.await?, unix_ms());
+        if matches!(action.change, Some(Change::End(_))) && action.at_ms + 2 * PROMPT_MS < now_ms {
+            self.cx.late_end_ms.store(now_ms, Relaxed);
+        }
+        Ok(applies)
     }
 
     async fn check(&self, room: &RoomName, mut action: RoomAction) -> Result<Checked, Error> {

@@ -1,6 +1,10 @@
 //! What every service works with.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use longspan_core::state::plan::Collections;
@@ -106,6 +110,8 @@ pub(crate) struct Context {
     pub plans: Collections,
     pub snapshots: crate::snapshots::Snapshots,
     pub secrets: Secrets,
+    /// When this controller last recorded the end of a class that an edge had decided in an outage, Unix ms.
+    pub late_end_ms: Arc<AtomicU64>,
     clock: RetentionClock,
 }
 
@@ -139,6 +145,7 @@ impl Context {
             data_key: leader.collection(),
         };
         Context {
+            late_end_ms: Arc::default(),
             archive: archive(&leader, secrets.clone()),
             plans: Collections::new(&leader),
             snapshots: crate::snapshots::Snapshots::new(backbone.clone()),

@@ -2,7 +2,7 @@
 //!
 //! The leader polls the groups for journals with work. A delivery commits its webhook's cursor to the journal.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::join_all, stream};
 use longspan_clock::unix_ms;
@@ -123,7 +123,8 @@ impl RoomLogs {
                 query::with_unseen_users(state, rooms),
             )
         });
-        let (outlook, unseen) = known.await?;
+        let (mut outlook, unseen) = known.await?;
+        outlook.note_late_end(self.cx.late_end_ms.load(Relaxed), unix_ms());
         let mut steps = Vec::new();
         for (room, status, control) in &due {
             steps.push(self.settle_class(

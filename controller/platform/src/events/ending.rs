@@ -38,6 +38,11 @@ impl Outlook {
             is_upgraded: query::backbone_version(state) >= CURRENT,
         }
     }
+
+    /// While the ends from an outage still arrive, an empty room may be waiting for its own.
+    pub fn note_late_end(&mut self, recorded_ms: u64, now_ms: u64) {
+        self.is_just_back |= now_ms.abs_diff(recorded_ms) < QUIET_MS;
+    }
 }
 
 /// The merge or the end that is due in a journal. `has_unseen_users`: some of the room's users are cut off.
@@ -214,6 +219,21 @@ pub(super) fn permissions_end(status: &JournalStatus, control: &Control) -> u64 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_class_ends_for_being_empty_while_late_ends_arrive() {
+        let status = JournalStatus {
+            started_ms: 1,
+            is_empty: true,
+            ..JournalStatus::default()
+        };
+        let ends = |now_ms| {
+            let mut outlook = Outlook::default();
+            outlook.note_late_end(60_000, now_ms);
+            next_change(&status, &Control::default(), &outlook, false, now_ms).is_some()
+        };
+        assert!(!ends(60_001) && ends(60_000 + QUIET_MS));
+    }
 
     #[test]
     fn late_events_wait_for_other_edges_but_not_for_ever() {

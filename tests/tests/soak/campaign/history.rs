@@ -40,8 +40,11 @@ pub async fn compare<'a>(comparison: &mut Comparison<'a>, room: &[Held<'a>], fau
         .get(&format!("/classes?tenant=north&room={name}"))
         .await;
     let classes = items(&classes["classes"]);
-    if classes.len() == room.len() {
-        for (held, class) in room.iter().zip(classes.iter().rev()) {
+    // A class to which no edge has admitted anybody has not taken place.
+    let may_be_listed =
+        |held: &&Held| classes.len() == room.len() || held.visits.iter().any(|it| it.is_served);
+    if classes.len() == room.iter().filter(may_be_listed).count() {
+        for (held, class) in room.iter().filter(may_be_listed).zip(classes.iter().rev()) {
             comparison.subject = &held.class.name;
             attendance(comparison, held, class, faults).await;
         }
