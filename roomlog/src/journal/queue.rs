@@ -159,10 +159,8 @@ impl Queue {
 
     /// Whether its journal is slow or silent.
     pub fn is_at_risk(&self, now_ms: u64) -> bool {
-        match self.waiting {
-            Some(_) => self.waited_ms(now_ms) >= SLOW_MS,
-            None => now_ms.saturating_sub(self.answered_ms) >= LATE_MS,
-        }
+        let is_silent = self.answered_ms > 0 && now_ms.saturating_sub(self.answered_ms) >= LATE_MS;
+        is_silent || self.waited_ms(now_ms) >= SLOW_MS
     }
 
     /// What to write now, if anything. Call [`lost_file`](Self::lost_file) if that fails.

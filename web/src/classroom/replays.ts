@@ -77,7 +77,8 @@ export class Replays {
   /** The edge enforces the terms. The page only hides what they exclude. */
   private async loadShare(token: string): Promise<void> {
     // The replay says why a share does not open.
-    const terms = this.lesson.share = await openShare({ ...this.source(), share: token }).catch(() => null);
+    const terms = await openShare({ ...this.source(), share: token }).catch(() => null);
+    this.lesson.share = terms;
     if (!terms) return;
     byId("download").hidden = !terms.download;
     if (!terms.chat) byId("tab-poll").click();

@@ -251,3 +251,14 @@ fn late_visits_are_added_only_when_all_members_can() {
         [20, 30, 50]
     );
 }
+
+#[test]
+fn a_new_event_does_not_remove_the_file_of_a_queue_whose_journal_is_silent() {
+    let (mut group, mut queue) = (Group::new(), Queue::new(reporter(1)));
+    queue.push(1_000, event("anna", false, 1_000), true);
+    assert!(!queue.is_at_risk(1_000));
+    queue.answered(1_000, &group.request(&queue.request(1_000, true)));
+    assert!(!queue.is_at_risk(2_000) && queue.is_at_risk(60_000));
+    queue.push(60_000, event("anna", true, 60_000), true);
+    assert!(queue.is_at_risk(60_000));
+}
