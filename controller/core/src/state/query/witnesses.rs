@@ -29,6 +29,14 @@ fn is_out_of_contact(state: &State, known: &KnownNode) -> bool {
     !state.nodes.is_connected(&known.info.id) && state.nodes.is_away(&state.cx, known)
 }
 
+/// Whether an edge has missed its heartbeats, although its connection has not been closed.
+fn is_silent(state: &State, known: &KnownNode) -> bool {
+    state.nodes.get(&known.info.id).is_some_and(|edge| {
+        let patience = edge.lease_ttl(state.cx.limits.lease_ttl) / 2;
+        edge.conn.is_some() && edge.last_seen + patience < state.cx.now.time
+    })
+}
+
 /// The edges that serve a room, and those that have only just returned and may be about to say so.
 pub fn serving(state: &State, name: &RoomName) -> Vec<NodeId> {
     let (cx, nodes) = (&state.cx, &state.nodes);
@@ -73,7 +81,7 @@ pub fn edges_in_doubt(
     let created_ms = state.policies.control(name).map_or(0, |it| it.created_ms);
     let doubt = |edge: &KnownNode| {
         let is_away = is_out_of_contact(state, edge);
-        if is_away && relays.is_some() {
+        if (is_away || is_silent(state, edge)) && relays.is_some() {
             Some("it is out of contact, and may admit users meanwhile")
         } else if is_away
             && edge.down_ms.is_none_or(|ms| ms > created_ms)

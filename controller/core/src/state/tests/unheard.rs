@@ -53,6 +53,17 @@ fn a_mute_names_the_failed_edges_of_its_own_room() {
 }
 
 #[test]
+fn a_ban_names_an_edge_that_is_connected_but_silent() {
+    let (mut world, conns) = class();
+    world.advance_with_heartbeats(&conns[..4], 10);
+    let doubts = query::edges_in_doubt(world.state(), &room("other"), Some(&[]));
+    assert_eq!(
+        Vec::from_iter(doubts.iter().map(|it| it.0.as_str())),
+        ["hk-edge-2"]
+    );
+}
+
+#[test]
 fn an_edge_that_gets_through_does_not_end_the_partition() {
     let partition = query::view_partition(without(&[0, 3]).state()).unwrap();
     assert_eq!(partition.nodes, ["hk-edge-1", "hk-relay-1"]);
