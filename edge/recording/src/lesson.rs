@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_access::grants::NAME;
 use longspan_media::captions::{Caption, MAX_LANGUAGES, language_of};
+use longspan_proto::deck::{self, MAX_PAGES};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{decks::parse_slide, ink::Ink, pages::Line, people::Members};
+use crate::{ink::Ink, pages::Line, people::Members};
 
 /// The path of an [`Outline`].
 pub const OUTLINE: &str = "outline.json";
@@ -253,6 +254,16 @@ impl Lesson {
             lost: BTreeSet::new(),
         }
     }
+}
+
+/// The deck and the page in `DECK/PAGE`.
+pub fn parse_slide(slide: &str) -> Option<(&str, u32)> {
+    let (id, number) = slide.split_once('/')?;
+    let page = number
+        .parse()
+        .ok()
+        .filter(|page: &u32| page.to_string() == number)?;
+    (deck::is_id(id) && (1..=MAX_PAGES).contains(&page)).then_some((id, page))
 }
 
 /// The path of a slide in a recording.

@@ -17,10 +17,10 @@ use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 use crate::{
     archive::Archive,
     compatible::{BLACK_PREFIX, Compatible, PREFIX},
-    decks::{DeckError, parse_slide},
+    decks::DeckError,
     download::Download,
     index::Position,
-    lesson::{Lesson, OUTLINE},
+    lesson::{Lesson, OUTLINE, parse_slide},
     manifest::{Conversion, MANIFEST, RecordedStream},
     pages, playlist, public,
     replay_error::ReplayError,

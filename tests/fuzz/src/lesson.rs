@@ -7,8 +7,8 @@ use longspan_media::{
 use longspan_proto::ids::Stream;
 use longspan_recording::{
     compose::clips::clips,
-    decks::{Format, parse_slide},
-    lesson::Lesson,
+    decks::Format,
+    lesson::{Lesson, parse_slide},
     manifest::{RecordedStream, Span},
 };
 

@@ -39,6 +39,7 @@ use tokio::{
 
 use crate::{
     exchange::{self, SILENCE},
+    lesson::parse_slide,
     recent::Recent,
     storage::{Storage, StoreError, Stores},
 };
@@ -78,16 +79,6 @@ pub struct Decks {
     places: Recent<(RoomName, String, bool), Place>,
     pages: Recent<(String, u32), Arc<OnceCell<Bytes>>>,
     uploads: Pool,
-}
-
-/// The deck and the page in `DECK/PAGE`.
-pub fn parse_slide(slide: &str) -> Option<(&str, u32)> {
-    let (id, number) = slide.split_once('/')?;
-    let page = number
-        .parse()
-        .ok()
-        .filter(|page: &u32| page.to_string() == number)?;
-    (deck::is_id(id) && (1..=MAX_PAGES).contains(&page)).then_some((id, page))
 }
 
 impl Decks {
