@@ -3,7 +3,6 @@ import { test } from "node:test";
 import { load } from "./module.mjs";
 
 const { AppUsers, candidates } = await load("classroom/app-users.ts");
-const { AppMutes } = await load("classroom/app-mutes.ts");
 
 test("members are looked up until all edges have answered, and again when they return", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
@@ -28,19 +27,4 @@ test("members are looked up until all edges have answered, and again when they r
 test("in a counted room only the speakers are looked up", () => {
   const streams = new Map(["li", "~e5~90~b4", "x~t2"].map((it) => [it, "1"]));
   assert.deepEqual([...candidates(new Map(), { isWhole: false, members: ["ben"] }, streams, "li").keys()], ["吴", "x~t2"]);
-});
-
-test("who begins to speak after Mute all is muted, also after a failure, until the stage says otherwise", async (t) => {
-  t.mock.timers.enable({ apis: ["setTimeout"] });
-  const [state, streams, sent] = [new Map([["room/mute", { body: { all: true } }]]), new Map(), []];
-  const moderation = { allowAudio: async (_member, audio) => sent.push(audio) > 1 };
-  const mutes = new AppMutes({ state, streams, moderation, appUsers: { all: ["anna"] }, publish: ({ key, body }) => state.set(key, { body }) });
-  const pass = async (ms) => { t.mock.timers.tick(ms); mutes.update(); await new Promise(setImmediate); return sent; };
-
-  assert.deepEqual(await pass(0), []);
-  streams.set("anna", "1");
-  for (const ms of [0, 4_999]) assert.deepEqual(await pass(ms), [false]);
-  for (const ms of [1, 60_000]) assert.deepEqual(await pass(ms), [false, false]);
-  state.get("stage/anna").body.audio = true;
-  assert.deepEqual(await pass(0), [false, false, true]);
 });

@@ -27,7 +27,8 @@ test("members of breakout rooms may publish until those close, and then the stag
   await moderation.openGroups(["anna", "ben", "li"]);
   assert.deepEqual(await update(), ["anna true true", "ben true true"]);
   write("breakout/open", { rooms: [{ room: "math-1" }] });
-  lesson.roster.set("late", { group: "math-1" }).set("outside", {});
+  lesson.state.set("longspan.name/wu", { from: "wu", body: { role: "assistant" } });
+  lesson.roster.set("late", { group: "math-1" }).set("wu", { group: "math-1" }).set("outside", {});
   await moderation.allowAudio("ben", false);
   assert.deepEqual(await update(), ["late true true"]);
   write("breakout/open", null);

@@ -142,7 +142,7 @@ impl Hub {
         self.followers.subscribe()
     }
 
-    /// Notifies when the breakout groups or their members change.
+    /// Notifies when [`View::seating`] changes.
     pub fn follow_seating(&self) -> watch::Receiver<u64> {
         self.seating.subscribe()
     }

@@ -25,7 +25,7 @@ use longspan_rooms::metrics::rejected;
 
 use super::{
     goaway::GoAway,
-    permissions::Permissions,
+    permissions::{Permissions, is_about_self, leaves_stage},
     rate::Rate,
     view::{Batch, Cursor, Next, View},
     wire::{self, Body, Incoming, Invalid, Outgoing, Publish, Resume},
@@ -59,6 +59,8 @@ pub enum Action {
     Ping,
     /// Count a gap: the member missed messages.
     CountGap,
+    /// Withdraw the permission to publish that came with its place on the stage.
+    LeaveStage,
     /// Close the connection, after sending what came before.
     Close {
         /// The WebSocket close code (RFC 6455 §7.4.1).
@@ -83,7 +85,7 @@ pub struct Member {
     permissions: Permissions,
     /// What the others learn of its token.
     introduction: Option<Body>,
-    /// It may publish nothing, whatever its grants.
+    /// It may publish only [about itself](is_about_self), whatever its grants.
     is_muted: bool,
     limits: Limits,
     phase: Phase,
@@ -330,7 +332,11 @@ impl Member {
         }
         self.unanswered += 1;
         self.before_last = (self.last_forwarded, self.refused_range);
-        Vec::from([Action::AskLeader {
+        // In breakout groups a member speaks without a place.
+        let leaves = leaves_stage(&self.name, &publish)
+            && !(self.permissions.is_staff || view.has_groups())
+            && !self.is_committed(session, n, view);
+        let forward = Action::AskLeader {
             preceding: self.pass_over(session, n),
             request: Box::new(Request::Publish(Envelope {
                 room: self.room.clone(),
@@ -347,13 +353,18 @@ impl Member {
                 seq: 0,
                 body: publish.body,
             })),
-        }])
+        };
+        let withdrawal = leaves.then_some(Action::LeaveStage);
+        [forward].into_iter().chain(withdrawal).collect()
+    }
+
+    fn is_committed(&self, session: SessionId, n: u64, view: &View) -> bool {
+        n <= self.acknowledged || view.has_reached(session, n)
     }
 
     fn check(&self, session: SessionId, publish: &Publish, view: &View) -> Result<(), Forbidden> {
-        let is_committed =
-            || publish.n <= self.acknowledged || view.has_reached(session, publish.n);
-        match self.is_muted {
+        let is_committed = || self.is_committed(session, publish.n, view);
+        match self.is_muted && !is_about_self(&self.name, publish) {
             true => Err(Forbidden::Everything),
             false => self
                 .permissions

@@ -22,6 +22,7 @@ use longspan_rooms::{
     Permit, Protocol, Room, Rooms, TooMany,
     drain::{AdmissionState, GoingAway},
     groups::{STATE_WAIT, Seat, is_staff},
+    mutes::IsMuted,
     pools::Slot,
 };
 use longspan_task::essential;
@@ -136,6 +137,10 @@ impl Messages {
                     None => std::future::pending().await,
                 }
             })
+        }));
+        let weak = Arc::downgrade(&messages);
+        rooms.mutes.set_source(Box::new(move |room, identity| {
+            Some(weak.upgrade()?.follow_mute(room, identity))
         }));
         if limits.presence {
             let weak = Arc::downgrade(&messages);
@@ -261,6 +266,22 @@ impl Messages {
         let number = |view: &View| view.group_of(&seat.identity).map(|group| group.number);
         let is_met = |view: &View| (number(view) == Some(seat.group)) == is_held;
         hub.wait_for(hub.follow_seating(), is_met).await;
+    }
+
+    /// While the view is not loaded, the last answer holds.
+    fn follow_mute(self: &Arc<Self>, room: Arc<Room>, identity: String) -> IsMuted {
+        let (hub, in_use) = self.with_hub(room, |hub| (hub.clone(), hub.follow()));
+        let (mut changes, mut is_muted) = (hub.follow_seating(), false);
+        changes.mark_changed();
+        Box::new(move || {
+            let _in_use = &in_use;
+            if changes.has_changed().unwrap_or(false) {
+                changes.mark_unchanged();
+                let now = hub.view(|view| view.is_loaded().then(|| view.is_muted(&identity)));
+                is_muted = now.unwrap_or(is_muted);
+            }
+            is_muted
+        })
     }
 
     /// Reads a room's messages.

@@ -9,7 +9,7 @@ use longspan_roomlog::sheet_to_clear;
 use longspan_rooms::groups::is_staff;
 
 use crate::{
-    classroom::{POLL, SEATS, STATUS, TOTALS, VOTES, Vote, group_in},
+    classroom::{POLL, SEATS, STAGE, STATUS, TOTALS, VOTES, Vote, group_in},
     view::View,
     wire::{Body, Publish},
 };
@@ -66,6 +66,11 @@ impl Permissions {
         match (self.check_grants(class, topic, key), topic, key) {
             (Ok(()), ..) => (self.check_state(member, message, view))
                 .or_else(|why| is_committed().then_some(()).ok_or(why)),
+            (Err(_), "stage", Some(key))
+                if leaves_stage(member, message) && (view.get(key).is_some() || is_committed()) =>
+            {
+                Ok(())
+            }
             (Err(_), "breakout", Some(key))
                 if !self.grants.is_empty()
                     && key.strip_prefix(SEATS) == Some(member)
@@ -170,9 +175,27 @@ impl Permissions {
     }
 }
 
+/// Whether a message only says where its member is, or what its devices do. A member whose messages are muted may send it.
+pub(crate) fn is_about_self(member: &str, message: &Publish) -> bool {
+    let is_own = |prefix: &str| owner(message, prefix) == Some(member);
+    is_own(&format!("{STATUS}/")) || is_own(SEATS) || leaves_stage(member, message)
+}
+
+/// Whether a member deletes its own place on the stage, which needs no grant.
+pub(crate) fn leaves_stage(member: &str, message: &Publish) -> bool {
+    owner(message, STAGE) == Some(member) && message.body.is_empty()
+}
+
+/// What follows the prefix in the key of a change of state.
+fn owner<'a>(message: &'a Publish, prefix: &str) -> Option<&'a str> {
+    let is_state = message.class == Class::State;
+    let key = message.key.as_deref().filter(|_| is_state)?;
+    key.strip_prefix(prefix)
+}
+
 /// Whether this is a teacher's place on the stage. Her page obeys it.
 fn is_teachers(key: &str, view: &View) -> bool {
-    let member = key.strip_prefix("stage/");
+    let member = key.strip_prefix(STAGE);
     let introduction = member.and_then(|member| view.get(&format!("{NAME}/{member}")));
     introduction.is_some_and(|it| it.body.to_json()["role"] == Role::Teacher.name())
 }

@@ -201,6 +201,7 @@ impl Connection<'_> {
                 }
                 Action::Ping => self.send_frame(Message::Ping(Bytes::new())).await?,
                 Action::CountGap => counter!("longspan_log_gaps_total").increment(1),
+                Action::LeaveStage => self.context.rooms.leave_stage(self.permit),
                 Action::Close {
                     code,
                     slug,

@@ -120,6 +120,7 @@ fn as_json(actions: Vec<Action>) -> Vec<Value> {
                 as_json.push(json!({ "close": code, "slug": slug }))
             }
             Action::Ping => as_json.push(json!("ping")),
+            Action::LeaveStage => as_json.push(json!("withdraw")),
             Action::CountGap => {}
         }
     }

@@ -18,6 +18,7 @@ pub mod drain;
 pub mod groups;
 pub mod metrics;
 pub mod moderation;
+pub mod mutes;
 mod permit;
 mod protocol;
 mod room;

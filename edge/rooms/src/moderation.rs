@@ -6,12 +6,13 @@ use futures_util::future::BoxFuture;
 use longspan_access::{RECONNECT_WAIT, auth::Denied, control::check_identity};
 use longspan_api::{Applied, UnreachedEdge};
 use longspan_clock::unix_ms;
-use longspan_proto::ids;
-use longspan_room::{Request, schedule};
+use longspan_proto::{control::Permissions, ids};
+use longspan_room::{Request, restriction, schedule};
 use tokio::time::timeout;
 
 use crate::{
     controller::{MODERATION_WAIT, may_act},
+    permit::Permit,
     room::Room,
     rooms::Rooms,
     survey::Question,
@@ -97,6 +98,31 @@ impl Rooms {
             );
             Ok(Applied { unreached })
         })
+    }
+
+    /// Withdraws a moderator's permission to publish from a user who has left the stage by herself.
+    pub fn leave_stage(self: &Arc<Self>, permit: &Permit) {
+        let Some(room) = permit.room.clone() else {
+            return;
+        };
+        let identity = permit.access.identity.clone();
+        let set = room.with_control(|it| restriction::find(it, &identity)?.permissions);
+        if !set.is_some_and(|it| it.audio == Some(true) || it.video == Some(true)) {
+            return;
+        }
+        let listener = Permissions {
+            audio: Some(false),
+            video: Some(false),
+            messages: None,
+        };
+        let rooms = self.clone();
+        self.tasks.spawn(async move {
+            let request = Request::Permit(identity.clone(), listener, false);
+            let withdrawn = rooms.moderate(&room, &identity, request, "left the stage");
+            if let Err(why) = withdrawn.await {
+                tracing::warn!(room = %room.name(), %why, "cannot withdraw a permission to publish");
+            }
+        });
     }
 
     /// Checks a call of LiveKit's server API as a controller would. Returns its room and its actor.

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     groups::HeldSeat,
+    mutes::IsMuted,
     protocol::Protocol,
     room::{Attendance, Room},
     sessions::SessionLog,
@@ -80,9 +81,15 @@ pub struct RightsWatch {
     source: Media,
     state: Option<RoomView>,
     current: Rights,
+    is_muted: Option<IsMuted>,
 }
 
 impl RightsWatch {
+    /// Also forbids audio while the room's state [mutes](crate::mutes) the user.
+    pub fn with_mute(self, is_muted: Option<IsMuted>) -> RightsWatch {
+        RightsWatch { is_muted, ..self }
+    }
+
     /// The rights now. Cheap while the room has not changed.
     pub fn get(&mut self) -> Rights {
         if let Some(state) = self
@@ -96,7 +103,11 @@ impl RightsWatch {
         {
             self.current = Rights::new(control, &self.access, self.source);
         }
-        self.current
+        let is_muted = self.is_muted.as_mut().is_some_and(|is_muted| is_muted());
+        Rights {
+            audio: self.current.audio && !is_muted,
+            ..self.current
+        }
     }
 }
 
@@ -177,6 +188,7 @@ impl Permit {
             source,
             access: self.access.clone(),
             state,
+            is_muted: None,
         }
     }
 

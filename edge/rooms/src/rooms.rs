@@ -32,6 +32,7 @@ pub use self::{
 use crate::{
     drain::Admission,
     groups::Seats,
+    mutes::Mutes,
     room::{Room, Usage, now},
     roster::Elsewhere,
     sessions::Sessions,
@@ -85,6 +86,8 @@ pub struct Rooms {
     pub direct: OnceLock<SendDirect>,
     /// Who is in which breakout group.
     pub seats: Seats,
+    /// Who is muted by the room's state.
+    pub mutes: Mutes,
     pub(crate) slots: Pool,
     linger: Duration,
     open: Mutex<HashMap<RoomName, Entry>>,
@@ -126,6 +129,7 @@ impl Rooms {
             stop: CancellationToken::new(),
             direct: OnceLock::new(),
             seats: Seats::default(),
+            mutes: Mutes::default(),
             slots: node.pools().add("rooms per edge", config.limit),
             node,
             linger: config.linger,

@@ -56,6 +56,13 @@ test("classroom", async (t) => {
     await world.python("anna.speak()");
     await world.plays("ghost", "anna/audio");
 
+    // The edges enforce this, also for those who are not on stage.
+    await click(teacher, "#mute-all");
+    await world.becomes(sends, ["camera"]);
+    await world.becomes("sorted(ghost.me.permissions.can_publish_sources) == [rtc.TrackSource.SOURCE_CAMERA, rtc.TrackSource.SOURCE_SCREENSHARE]", true);
+    await click(teacher, "#mute-all");
+    for (const user of ["anna", "ghost"]) await world.becomes(`list(${user}.me.permissions.can_publish_sources)`, []);
+
     await act("manage");
     await click(teacher, "#expel");
     await world.becomes("anna.left", "PARTICIPANT_REMOVED");

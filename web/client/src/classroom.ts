@@ -32,8 +32,8 @@ export interface View extends Rect { sheet: string }
 export interface Caption { text: string; speaker?: string; start?: number; end?: number }
 /** A raised hand; the entry's `at` is when it was raised. `hand/MEMBER` */
 export interface Hand { name?: string; note?: string }
-/** A member on stage, who may send audio and video or not. `order`: the key's first revision, if it was rewritten. `stage/MEMBER` */
-export interface Stage { audio: boolean; video: boolean; name?: string; order?: number }
+/** A member on stage, who may send audio and video or not. `order`: the key's first revision, if it was rewritten. `withAll`: muted by "Mute all". `stage/MEMBER` */
+export interface Stage { audio: boolean; video: boolean; name?: string; order?: number; withAll?: boolean }
 /** Mutes everyone except the listed members and those on stage with audio. `room/mute` */
 export interface Mute { all: boolean; except?: string[] }
 /** Whether chat is enabled for students. `room/chat`; for one member, `room/chat/MEMBER` */
@@ -62,6 +62,10 @@ export interface Status {
   fallback?: string;
   /** `poor` or `lost`, while it sends audio or video over such a connection. */
   connection?: string;
+  /** Rises when one of its devices begins to publish its stream. A device with a lower one stops. */
+  turn?: number;
+  /** The same for its screen. */
+  screenTurn?: number;
 }
 /** The open breakout rooms; `inside`: they are groups within this room. `breakout/open` */
 export interface Breakout { rooms: { room: string; title?: string }[]; until?: number; inside?: boolean }
@@ -115,13 +119,14 @@ export const introduce = (member: string) => state("longspan.name", `longspan.na
 export const raiseHand = (member: string, body: Hand = {}) => state("hand", `hand/${member}`, body);
 /** Published by the member or by a teacher. */
 export const lowerHand = (member: string) => state<Hand>("hand", `hand/${member}`, null);
-/** A null body removes the member from the stage. */
+/** A null body removes the member from the stage, which it may also do itself. */
 export const stage = (member: string, body: Stage | null) => state("stage", `stage/${member}`, body);
 /** Mutes or unmutes a member, who keeps its place; null if it is not on stage. Fails with `conflict` if the key changed meanwhile. */
-export function allowAudio(from: State, member: string, audio: boolean): Typed<Stage> | null {
+export function allowAudio(from: State, member: string, audio: boolean, withAll = false): Typed<Stage> | null {
   const entry = from.get(`stage/${member}`);
   if (!entry) return null;
-  return { ...stage(member, { ...entry.body as Stage, audio, order: orderOf(entry) }), if: entry.revision };
+  const { withAll: _earlier, ...body } = { ...entry.body as Stage };
+  return { ...stage(member, { ...body, audio, order: orderOf(entry), ...(withAll && { withAll }) }), if: entry.revision };
 }
 
 /**
@@ -272,7 +277,7 @@ export function statusOf(from: State, member: string): Status {
     ?? read<{ status: object }>(from, `vote/${member}`, (body) => typeof body.status === "object" && body.status !== null)?.status ?? {};
   return Object.fromEntries(Object.entries(status).filter(([field, value]) => {
     if (field === "camera" || field === "microphone") return DEVICE_STATES.includes(value);
-    return typeof value === (field === "speaking" ? "boolean" : "string");
+    return typeof value === (field === "speaking" ? "boolean" : field === "turn" || field === "screenTurn" ? "number" : "string");
   }));
 }
 

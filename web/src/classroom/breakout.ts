@@ -5,7 +5,8 @@ import type { Client } from "../../client/src/index";
 
 export interface Group {
   room: string;
-  title: string;
+  /** Null: each reader calls it by its number. */
+  title: string | null;
   /** Its position in `breakout/open`, from 1. */
   number: number;
   /** The sequence number at which the breakout began. Earlier groups may have had the same name. */
@@ -14,7 +15,8 @@ export interface Group {
 
 export function groupsOf(state: Client["state"]): Group[] {
   const since = state.get("breakout/open")?.revision ?? 0;
-  return breakoutOf(state)?.rooms.map(({ room, title }, i) => ({ room, title: String(title ?? room), number: i + 1, since })) ?? [];
+  const { rooms = [], inside = false } = breakoutOf(state) ?? {};
+  return rooms.map(({ room, title }, i) => ({ room, title: inside && title === undefined ? null : String(title ?? room), number: i + 1, since }));
 }
 
 /** The groups that a member may enter: its own, or any if it is a teacher or was assigned to none. */

@@ -6,7 +6,7 @@ import { after } from "../../client/src/timers";
 import { byId, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { ChatLog } from "./chat-log";
-import { badge, type LessonContext, shortName } from "./context";
+import { badge, groupName, type LessonContext, shortName } from "./context";
 import { acrossReload } from "./reload";
 import { t } from "./text";
 
@@ -63,7 +63,7 @@ export class Chat {
     const isMuted = schema.isChatMuted(state, me);
     const disabled = (!isOpen || isMuted) && !isTeacher;
     setControl(this.text, { disabled });
-    this.text.placeholder = isMuted ? t("chatMutedYou") : disabled ? t("chatClosed") : group ? t("writeGroup", group.title) : t("write");
+    this.text.placeholder = isMuted ? t("chatMutedYou") : disabled ? t("chatClosed") : group ? t("writeGroup", groupName(group)) : t("write");
     // A draft hides the placeholder.
     const excess = this.text.value.trim().length - MAX_TEXT;
     update(byId("unsendable"), [disabled && this.text.value !== "" ? this.text.placeholder : excess > 0 && t("tooLong", excess)]);

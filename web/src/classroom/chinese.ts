@@ -46,7 +46,9 @@ export const chinese: Record<Key, string> = {
   "error.conflict": "已有人用你的名字上台。", "error.unsupported": "你的浏览器无法在此发送视频，请使用支持 H.264 的浏览器。",
   "error.blocked": "当前网络拦截了音视频（UDP 和 TCP 均不通）。请更换网络，例如手机热点。",
   "error.other": "无法发送音视频：{0}", tryAgain: "重试",
-  removed: "老师已将你移下讲台。",
+  removed: "老师已将你移下讲台。", moved: "你已在另一台设备上台。",
+  elsewhere: "你已在另一台设备上台", elsewhereHint: "可以改用本设备的摄像头和麦克风，也可以把本设备作为第二摄像头（无声音，代替屏幕共享）。",
+  moveHere: "改用本设备", secondCamera: "添加第二摄像头", movedToGroup: "你已进入{0}。",
   live: "你已上台。", reconnecting: "连接已断开，正在重连…", left: "你已下台。",
 
   theClass: "课堂", chat: "聊天", people: "成员", board: "白板", poll: "投票",

@@ -30,6 +30,8 @@ export interface LessonContext {
   readonly state: Client["state"];
   /** As the live room has confirmed it. */
   readonly liveState: Client["state"];
+  /** `state` of the live room, also during a replay. */
+  readonly shownLive: Client["state"];
   /** The message log that `state` is from; "" before the first state, and once the connection is closed for good. */
   readonly log: string;
   /** The name of this page's member: that of its first connection. */
@@ -82,6 +84,8 @@ export function badge(id: string, text: string | number): void {
   it.textContent = String(text);
   it.hidden = !text;
 }
+
+export const groupName = ({ title, number }: Group) => title ?? t("group", number);
 
 /** The random names of open rooms are shortened. */
 export const shortName = (member: string) => member.replace(GUEST, (_, digits: string) => t("guest", digits));

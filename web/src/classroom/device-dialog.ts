@@ -67,12 +67,11 @@ export class DeviceDialog {
     navigator.mediaDevices?.addEventListener("devicechange", () => { if (this.shown) void this.listDevices(); });
   }
 
+  get isOpen(): boolean { return this.answer !== null; }
+  focus(): void { this.dialog.focus(); }
+
   /** What the user chose; null: nothing. `sent` is what the page sends already. Only the user's own action `takesFocus`. */
   async open(title: Key, sent: Opened | null, takesFocus = true): Promise<Opened | null> {
-    if (this.answer) {
-      if (takesFocus) this.dialog.focus();
-      return null;
-    }
     Object.assign(byId("studio-title"), { textContent: t(title) }).dataset.text = title;
     this.go.textContent = t(sent ? "use" : "start");
     this.sent = sent?.media ?? null;

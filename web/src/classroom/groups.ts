@@ -5,7 +5,8 @@ import { byId, h, update } from "../shared/dom";
 import { updateKeyed } from "../shared/keyed";
 import { userToken } from "./api";
 import { groupsFor, groupsOf, seatFor } from "./breakout";
-import type { LessonContext } from "./context";
+import { groupName, type LessonContext } from "./context";
+import { setFullScreen } from "./layout";
 import { t } from "./text";
 
 export class Groups {
@@ -22,6 +23,9 @@ export class Groups {
     return url.href;
   }
 
+  /** An application may open real rooms instead of groups, which work where no token is needed. */
+  static areInside(state: LessonContext["state"]): boolean { return userToken !== null || schema.breakoutOf(state)?.inside === true; }
+
   constructor(private readonly lesson: LessonContext) {
     this.divide.addEventListener("click", () => void (schema.breakoutOf(lesson.state) ? this.callBack() : this.send()));
     for (const it of [this.list, this.where]) {
@@ -35,12 +39,12 @@ export class Groups {
     }
   }
 
-  /** Distributes the present members evenly, without the teacher and those whose application has no breakout rooms. */
+  /** Distributes the present members evenly, without staff and those whose application has no breakout rooms. */
   private async send(): Promise<void> {
-    const { room, names, roster } = this.lesson;
+    const { room, names, roster, state } = this.lesson;
     const count = Number(this.count.value);
-    const rooms = Array.from({ length: count }, (_, i) => ({ room: `${room}-${i + 1}`, title: t("group", i + 1) }));
-    const members = [...roster.keys()].filter((member) => !names.includes(member) && !this.lesson.appUsers.lacksPage(member));
+    const rooms = Array.from({ length: count }, (_, i) => ({ room: `${room}-${i + 1}` }));
+    const members = [...roster.keys()].filter((member) => !names.includes(member) && schema.roleOf(state, member) === null && !this.lesson.appUsers.lacksPage(member));
     // Seats first: a member without one may choose its group.
     const seated = members.map((member, i) => this.lesson.publish(schema.seat(member, { room: `${room}-${i % count + 1}` })));
     await this.lesson.publish(schema.divide({ rooms, inside: true }), { ready: Promise.all([...seated, this.lesson.moderation.openGroups(members)]) });
@@ -59,26 +63,28 @@ export class Groups {
     const seats = schema.seatsOf(state);
     const size = (room: string) => seats.filter(({ seat }) => seat.room === room).length;
     const mine = isTeacher ? undefined : seatFor(state, names) ?? [...groups].sort((a, b) => size(a.room) - size(b.room))[0];
+    // Full screen would hide the link from a student who has to choose.
+    if (this.where.hidden && mine && !group) setFullScreen(false);
     this.where.hidden = !group && !mine;
     if (group || mine) Object.assign(this.where, group ? this.link(null) : this.link(mine?.room ?? null));
-    update(this.where, [group ? t("inGroup", group.title) : t("yourGroup", mine?.title ?? "")]);
+    update(this.where, [group ? t("inGroup", groupName(group)) : t("yourGroup", mine ? groupName(mine) : "")]);
     this.divide.textContent = groups.length > 0 ? t("callBack") : t("divide");
     this.divide.classList.toggle("on", groups.length > 0);
     this.count.disabled = groups.length > 0;
-    const rows = groups.map(({ room, title }) => {
+    const rows = groups.map((listed) => {
+      const { room } = listed;
       const inside = [...roster].filter(([, status]) => status.group === room).map(([member]) => member);
       const expected = seats.filter(({ member, seat }) => seat.room === room && !inside.includes(member)).map(({ member }) => t("notJoined", this.lesson.nameOf(member)));
       const members = [...inside.map((member) => this.lesson.nameOf(member)), ...expected].join(", ");
       const mayJoin = room !== group?.room && allowed.some((it) => it.room === room);
-      return h("li", { "data-key": room }, h("span", {}, title), h("span", { class: "members dim" }, members || t("nobody")), mayJoin && h("a", this.link(room), t("joinGroup")));
+      return h("li", { "data-key": room }, h("span", {}, groupName(listed)), h("span", { class: "members dim" }, members || t("nobody")), mayJoin && h("a", this.link(room), t("joinGroup")));
     });
     updateKeyed(this.list, rows.length > 0 ? rows : [h("li", { class: "none" }, t("together"))]);
   }
 
-  /** An application may open real rooms instead of groups, which work where no token is needed. */
   private link(room: string | null): { href: string; target: string } {
     const { state, edge } = this.lesson;
-    if (room === null || userToken !== null || schema.breakoutOf(state)?.inside) return { href: Groups.linkTo(room), target: "" };
+    if (room === null || Groups.areInside(state)) return { href: Groups.linkTo(room), target: "" };
     return { href: `${edge}/classroom/${encodeURIComponent(room)}${location.search}`, target: "_blank" };
   }
 }

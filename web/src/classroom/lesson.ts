@@ -11,13 +11,12 @@ import { holdsFocus } from "../shared/focus";
 import { Tabs } from "../shared/tabs";
 import { alertHere } from "./alert";
 import { userToken } from "./api";
-import { AppMutes } from "./app-mutes";
 import { AppUsers, candidates } from "./app-users";
 import { Board } from "./board/board";
 import { type Group, groupsFor, seatFor } from "./breakout";
 import { Captions } from "./captions";
 import { Chat } from "./chat";
-import { type LessonContext, type PublishOptions, refusalText, shortName } from "./context";
+import { groupName, type LessonContext, type PublishOptions, refusalText, shortName } from "./context";
 import { dialogById } from "./dialog";
 import { failureText, linkProblem } from "./failure";
 import { Groups } from "./groups";
@@ -62,7 +61,6 @@ export class Lesson implements LessonContext {
   /** Why the recording that the page was opened for cannot be played. */
   failure: string | null = null;
   readonly appUsers = new AppUsers(() => this.update());
-  private readonly appMutes = new AppMutes(this);
   readonly moderation = new Moderation(this, alertHere);
   /** Why the edges have rejected the link. */
   rejection: LongspanError | null = null;
@@ -76,6 +74,8 @@ export class Lesson implements LessonContext {
   private own: OwnStatus | null = null;
   /** The breakout room that the user entered. It is in the URL, so that a reload returns there. */
   private wantedGroup = new URLSearchParams(location.search).get("group");
+  /** The seat to which the page has moved its student. She may return to the main room afterwards. */
+  private seat = "";
   private readonly role = byId<HTMLSelectElement>("role");
   private readonly typedName = byId<HTMLInputElement>("name");
   private readonly rule = byId("rule");
@@ -98,17 +98,20 @@ export class Lesson implements LessonContext {
     for (const it of [this.role, this.typedName]) it.addEventListener("change", () => this.update());
     // A token says who it is.
     byId("who").hidden = userToken !== null;
+    const { forbidden } = this.moderation;
+    for (const [member, permissions] of acrossReload("forbidden", () => [...forbidden]) ?? []) forbidden.set(member, permissions);
     this.update();
   }
 
   get shown(): ShownState { return this.replay ? this.recorded : this.live; }
   get state(): Client["state"] { return this.shown.general; }
   get liveState(): Client["state"] { return this.client?.state ?? new Map(); }
+  get shownLive(): Client["state"] { return this.live.general; }
   get hasMessages(): boolean { return this.client?.isAvailable ?? true; }
   get now(): number { return this.replay?.time ?? Date.now(); }
   get isTeacher(): boolean { return this.role.value === "teacher" && !this.replay; }
   get isPresenter(): boolean { return this.isTeacher && role !== "assistant"; }
-  get mayDraw(): boolean { return this.isTeacher || (!this.replay && (hasOwnPen || schema.hasPen(this.state, this.me))); }
+  get mayDraw(): boolean { return this.isTeacher || (!this.replay && !schema.isChatMuted(this.state, this.me) && (hasOwnPen || schema.hasPen(this.state, this.me))); }
   get name(): string { return this.typedName.value.trim(); }
 
   nameOf(member: string, claimed?: unknown): string {
@@ -288,6 +291,16 @@ export class Lesson implements LessonContext {
     else this.update();
   }
 
+  /** Moves a student to the group that she was assigned to. */
+  private followSeat(): void {
+    const group = this.role.value !== "teacher" && Groups.areInside(this.liveState) ? seatFor(this.liveState, this.names) : undefined;
+    const before = this.seat;
+    this.seat = group ? `${group.since} ${group.room}` : "";
+    if (!group || this.seat === before) return;
+    this.enter(group.room);
+    this.announce(t("movedToGroup", groupName(group)));
+  }
+
   /** Acts on the room's state, once per batch of messages. */
   update(): void {
     if (!this.canUpdate) return;
@@ -296,6 +309,7 @@ export class Lesson implements LessonContext {
       this.canUpdate = true;
       this.present = this.replay?.presence ?? this.livePresent;
       this.roster = rosterOf(this.state, this.present.members);
+      this.followSeat();
       const groups = this.isStaff ? groupsFor(this.liveState, this.names, this.isTeacher) : [seatFor(this.live.general, this.names)];
       this.group = groups.find((group) => group?.room === this.wantedGroup) ?? null;
       if (this.log && this.wantedGroup !== null && !this.group) this.enter(null);
@@ -303,10 +317,7 @@ export class Lesson implements LessonContext {
       const isListed = this.livePresent.isWhole && this.livePresent.members.includes(this.me);
       if (this.me && (isListed || this.isTeacher || this.liveState.has(`stage/${this.me}`))) this.introduce();
       if (this.log && this.isTeacher) this.moderation.update();
-      if (this.log && this.isTeacher && this.moderation.admin && !this.replay) {
-        this.appUsers.update(this.moderation.admin, candidates(this.state, this.present, this.streams, this.me));
-        this.appMutes.update();
-      }
+      if (this.log && this.isTeacher && this.moderation.admin) this.appUsers.update(this.moderation.admin, candidates(this.state, this.present, this.streams, this.me));
       this.changed();
       this.draw();
     });
@@ -337,7 +348,8 @@ export class Lesson implements LessonContext {
       update(byId("unavailable"), isUnavailable ? [this.rejection ? linkProblem(this.rejection) : t("chatUnavailable")] : []);
       const isAllMuted = schema.muteOf(state)?.all ?? false;
       this.rule.hidden = group !== null || !(schema.isMuted(state, me) || (isTeacher && isAllMuted));
-      this.rule.textContent = t(!isAllMuted ? "mutedYou" : isTeacher ? "mutedTeacher" : "muted");
+      const isSilenced = state.has(`stage/${me}`) && schema.isMuted(state, me);
+      this.rule.textContent = t(!isAllMuted || (isTeacher && isSilenced) ? "mutedYou" : isTeacher ? "mutedTeacher" : "muted");
       byId("here").textContent = present.count > 0 ? t("here", present.count) : "";
     });
   }

@@ -23,6 +23,8 @@ export class Moderation {
   /** The members who may publish because breakout rooms are open. */
   private readonly inGroups = new Set<string>();
   private wereGroupsOpen = false;
+  /** What this page has forbidden. It allows that again when the stage does, also if another teacher's request was overtaken by its own. */
+  readonly forbidden = new Map<string, Permissions>();
 
   /** `reporter` returns what shows a failure, or the edges that were not reached. */
   constructor(
@@ -36,7 +38,7 @@ export class Moderation {
   allowAudio(member: string, audio: boolean): Promise<boolean> { return this.permitOnStage(member, { audio }); }
   allowMessages(member: string, messages: boolean): Promise<boolean> { return this.permit(member, { messages }); }
 
-  /** Undoes what another teacher has forbidden this one. */
+  /** Undoes what a moderator has forbidden this teacher. */
   restoreSelf(): void { this.admin?.permit(this.lesson.me, { reset: true }).catch(() => { /* publishing reports its own errors */ }); }
 
   /** Returns whether the member was removed. */
@@ -51,7 +53,7 @@ export class Moderation {
 
   /** In a breakout room everybody may speak. */
   async openGroups(members: string[]): Promise<void> {
-    const added = members.filter((member) => this.admin && member !== this.lesson.me && !this.inGroups.has(member));
+    const added = members.filter((member) => this.admin && member !== this.lesson.me && !this.isStaff(member) && !this.inGroups.has(member));
     if (added.length === 0) return;
     for (const member of added) this.inGroups.add(member);
     await new Promise<unknown>((resolve) => {
@@ -60,7 +62,7 @@ export class Moderation {
     });
   }
 
-  /** Follows the room's state: lets latecomers speak in breakout rooms, and restores the stage's rules when those close. */
+  /** Follows the room's state: lets latecomers speak in breakout rooms, restores the stage's rules when those close, and lifts what the stage no longer forbids. */
   update(): void {
     const { state, roster } = this.lesson;
     const areOpen = schema.breakoutOf(state) !== null;
@@ -68,19 +70,31 @@ export class Moderation {
       const inside = [...roster].filter(([, { group }]) => group !== undefined).map(([member]) => member);
       void this.openGroups([...new Set([...schema.seatsOf(state).map(({ member }) => member), ...inside])]);
     } else if (this.wereGroupsOpen) {
-      for (const member of this.inGroups) {
-        void this.permit(member, state.has(`stage/${member}`) ? { ...SPEAKER, audio: !schema.isMuted(state, member) } : LISTENER);
+      for (const member of [...this.inGroups]) {
+        this.inGroups.delete(member);
+        void this.permitOnStage(member, state.has(`stage/${member}`) ? { ...SPEAKER, audio: !schema.isMuted(state, member) } : LISTENER);
       }
-      this.inGroups.clear();
     }
     this.wereGroupsOpen = areOpen;
+    for (const [member, { audio, video }] of this.forbidden) {
+      const lifted = { ...(audio === false && !schema.isMuted(state, member) && { audio: true }), ...(video === false && { video: true }) };
+      if (state.has(`stage/${member}`) && (lifted.audio || lifted.video)) void this.permitOnStage(member, lifted);
+    }
   }
 
   /** Edges refuse an assistant's moderation of a teacher. */
   reaches(member: string): boolean { return this.lesson.isPresenter || schema.roleOf(this.lesson.state, member) !== "teacher"; }
 
+  /** Staff on the page obey their keys. An assistant could not lift a restriction, and would return to the stage unheard. */
+  private isStaff(member: string): boolean { return schema.roleOf(this.lesson.state, member) !== null; }
+
   private async permitOnStage(member: string, permissions: Permissions): Promise<boolean> {
-    return member !== this.lesson.me && !this.inGroups.has(member) && this.permit(member, permissions);
+    const forbids = ({ audio, video }: Permissions) => audio === false || video === false;
+    if (member === this.lesson.me || this.inGroups.has(member) || (forbids(permissions) && this.isStaff(member))) return false;
+    const all = { ...this.forbidden.get(member), ...permissions };
+    if (forbids(all)) this.forbidden.set(member, all);
+    else this.forbidden.delete(member);
+    return this.permit(member, permissions);
   }
 
   private async permit(member: string, permissions: Permissions): Promise<boolean> {

@@ -5,12 +5,12 @@ import { byId, type Child, element, h, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { updateKeyed } from "../shared/keyed";
 import { userToken } from "./api";
-import { isUninvited } from "./app-mutes";
 import { offer } from "./choice-dialog";
 import { clock } from "./clock";
 import { badge, deviceProblems, fallbackReason, type LessonContext } from "./context";
 import { icon } from "./icons";
 import { mediaOf } from "./roster";
+import { allowAudio, invite, muteAll, takeOffStage } from "./stage-actions";
 import { MAX_TILES } from "./stage-plan";
 import { type Key, t } from "./text";
 
@@ -35,13 +35,13 @@ export class People {
       const { me, name } = lesson;
       void lesson.publish(this.isRaised() ? schema.lowerHand(me) : schema.raiseHand(me, name ? { name } : {}));
     });
-    this.muteAll.addEventListener("click", () => this.setAllMuted(!schema.muteOf(lesson.state)?.all));
+    this.muteAll.addEventListener("click", () => muteAll(lesson, !schema.muteOf(lesson.state)?.all));
     this.end.addEventListener("click", () => offer(t("endTitle"), t("endHint"), [{ id: "end-class", text: t("end"), isDangerous: true, run: () => lesson.moderation.end() }]));
     this.search.addEventListener("input", () => this.draw());
     this.panel.addEventListener("click", ({ target }) => {
       const button = (target as Element).closest<HTMLElement>("[data-action]");
       const member = button?.closest("li")?.dataset.member;
-      if (button && member !== undefined) void this.act(button.dataset.action as Action, member);
+      if (button && member !== undefined) this.act(button.dataset.action as Action, member);
     });
     // For how long each hand has been raised.
     setInterval(() => { if (!this.panel.hidden) this.draw(); }, 1_000);
@@ -67,19 +67,19 @@ export class People {
     this.announced = Math.max(this.announced, newest?.since ?? 1);
 
     const isFull = stage.filter(({ member }) => this.lesson.roster.has(member)).length >= MAX_TILES;
-    const invite = (kind?: string) => this.button("invite", "invite", { class: kind, disabled: isFull, title: isFull && t("stageFull", MAX_TILES) });
+    const inviting = (kind?: string) => this.button("invite", "invite", { class: kind, disabled: isFull, title: isFull && t("stageFull", MAX_TILES) });
     list("hands", "noHand", hands.map(({ member, since, hand }) => (
-      this.row(member, hand.name, [invite("main"), this.button("lower", "lowerTheirs")], h("time", {}, clock(this.lesson.now - since))))));
+      this.row(member, hand.name, [inviting("main"), this.button("lower", "lowerTheirs")], h("time", {}, clock(this.lesson.now - since))))));
     list("stage", "nobodyOnStage", stage.map(({ member, stage: { name } }) => this.speaker(member, name)));
     const listed = new Set([...hands, ...stage].map(({ member }) => member));
-    const unlisted = this.lesson.appUsers.all.filter((member) => isUninvited(this.lesson, member)).map((member) => [member, {}] as const);
+    const unlisted = this.lesson.appUsers.all.filter((member) => this.isUninvited(member)).map((member) => [member, {}] as const);
     const others = [...new Map<string, schema.Status>([...unlisted, ...this.lesson.roster])].filter(([member]) => !listed.has(member)).map(([member, status]) => ({ member, status, name: this.nameOf(member) }));
     this.search.hidden = others.length < MIN_SEARCHED && this.search.value === "" && this.search !== document.activeElement;
     const wanted = this.search.value.trim().toLowerCase();
     const found = others.filter(({ name }) => name.toLowerCase().includes(wanted)).sort((a, b) => a.name.localeCompare(b.name));
     const more = wanted ? found.length - MAX_LISTED : this.lesson.present.isWhole ? others.length - MAX_LISTED : this.lesson.present.count - others.length;
     list("members", "nobodyElse", [
-      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, [member !== me && !group && !status.group && invite(), isUninvited(this.lesson, member) && this.button("mute", "mute")])),
+      ...found.slice(0, MAX_LISTED).map(({ member, status }) => this.row(member, undefined, [member !== me && !group && !status.group && inviting(), this.isUninvited(member) && this.muting(member)])),
       ...(more > 0 ? [h("li", { class: "none" }, t("more", more))] : []),
     ]);
   }
@@ -93,8 +93,7 @@ export class People {
     const isSilent = isMuted || (media.microphone ?? "on") !== "on";
     const problems = isTeacher ? [...deviceProblems(media), ...(status.fallback ? [t("delayed", fallbackReason(status.fallback))] : [])] : [];
     const label = t(isSilent ? "isMuted" : media.speaking ? "isSpeaking" : "mic");
-    const buttons = [this.button("remove", "offStage"), isMuted ? this.button("unmute", "unmute") : member !== this.lesson.me && this.button("mute", "mute")];
-    return this.row(member, name, buttons,
+    return this.row(member, name, [this.button("remove", "offStage"), this.muting(member)],
       generation === undefined && !(isMuted && roster.has(member)) ? h("span", { class: "dim" }, t(roster.has(member) ? "notYet" : "absent"))
         : h("span", { class: isSilent ? "audio is-off" : media.speaking ? "audio speaking" : "audio", role: "img", "aria-label": label, title: label }, icon("mic")),
       problems.length > 0 && h("p", { class: "problem" }, problems.join(" ")));
@@ -118,20 +117,30 @@ export class People {
     return this.lesson.isTeacher && h("button", { type: "button", "data-action": action, ...attributes }, t(text));
   }
 
+  private muting(member: string): Child {
+    return schema.isMuted(this.lesson.state, member) ? this.button("unmute", "unmute") : member !== this.lesson.me && this.button("mute", "mute");
+  }
+
+  /** Whether an application's user publishes without being on stage. */
+  private isUninvited(member: string): boolean {
+    const { appUsers, state, streams } = this.lesson;
+    const publishes = streams.has(schema.streamOf(member)) || streams.has(schema.screenOf(member));
+    return publishes && !state.has(`stage/${member}`) && appUsers.all.includes(member);
+  }
+
   private nameOf(member: string, given?: unknown): string { return this.lesson.nameOf(member, given); }
   private isRaised(): boolean { return this.lesson.state.has(`hand/${this.lesson.me}`); }
 
-  /** A permission is granted before the student learns of it. One is withdrawn at the same time, so that neither waits for the other. */
-  private async act(action: Action, member: string): Promise<void> {
+  private act(action: Action, member: string): void {
     const { lesson } = this;
     if (action === "manage") return this.manage(member);
     if (action === "pen") return this.togglePen(member);
     const hand = schema.handsOf(lesson.state).find((it) => it.member === member)?.hand;
     const name = userToken === null ? hand?.name ?? lesson.roster.get(member)?.name : undefined;
-    if (action === "invite") void lesson.publish(schema.stage(member, { audio: true, video: true, ...(typeof name === "string" && { name }) }), { ready: lesson.moderation.callOnStage(member) });
+    if (action === "invite") invite(lesson, member, typeof name === "string" ? name : undefined);
     if (hand && (action === "invite" || action === "lower")) void lesson.publish(schema.lowerHand(member));
-    if (action === "remove") await Promise.all([lesson.publish(schema.stage(member, null)), lesson.moderation.takeOffStage(member)]);
-    if (action === "mute" || action === "unmute") await this.allowAudio(member, action === "unmute");
+    if (action === "remove") takeOffStage(lesson, member);
+    if (action === "mute" || action === "unmute") allowAudio(lesson, member, action === "unmute");
   }
 
   private togglePen(member: string): void {
@@ -160,23 +169,6 @@ export class People {
     if (lesson.state.has(`stage/${member}`)) void lesson.publish(schema.stage(member, null));
     if (schema.hasPen(lesson.state, member)) void lesson.publish(schema.givePen(member, false));
     if (lesson.state.has(`hand/${member}`)) void lesson.publish(schema.lowerHand(member));
-  }
-
-  /** Those on stage are exempt from the rule until their own key says otherwise. A teacher wrote her own key, and stays exempt. */
-  private setAllMuted(isMuted: boolean): void {
-    const { state, me } = this.lesson;
-    void this.lesson.publish(schema.mute(isMuted ? { all: true, except: [me] } : null));
-    for (const { member, stage } of schema.stageOf(state)) {
-      const isTeacher = member === me || state.get(`stage/${member}`)?.from === member;
-      if (!isTeacher && this.lesson.moderation.reaches(member) && stage.audio === isMuted) void this.allowAudio(member, !isMuted);
-    }
-  }
-
-  private async allowAudio(member: string, audio: boolean): Promise<void> {
-    const permitted = this.lesson.moderation.allowAudio(member, audio);
-    // The stage records who is muted.
-    const message = isUninvited(this.lesson, member) ? schema.stage(member, { audio, video: true }) : schema.allowAudio(this.lesson.state, member, audio);
-    if (message) await this.lesson.publish(message, { ready: audio ? permitted : undefined });
   }
 }
 

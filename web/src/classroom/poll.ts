@@ -58,7 +58,8 @@ export class PollTab {
     const counts = poll && (isTeacher || (replay && me === "") || !poll.open || mine !== undefined) ? schema.countOf(state, poll) : null;
     const all = counts?.reduce((sum, count) => sum + count, 0) ?? 0;
     badge("poll-count", poll?.open ? all || (isTeacher ? "" : t("newPoll")) : "");
-    const drawn = JSON.stringify([poll, counts, mine, isTeacher, !replay, document.documentElement.lang]);
+    const mayVote = !replay && !schema.isChatMuted(this.lesson.state, this.lesson.me);
+    const drawn = JSON.stringify([poll, counts, mine, isTeacher, !replay, mayVote, document.documentElement.lang]);
     if (drawn === this.drawn) return;
     this.drawn = drawn;
     if (!poll) return updateKeyed(this.poll, [element("p", t("notAsked"), "dim")]);
@@ -68,7 +69,7 @@ export class PollTab {
       const count = counts?.[option];
       return button(option, {
         class: "option", "data-option": option, style: `--share: ${count ? 100 * count / all : 0}%`,
-        disabled: !poll.open || replay !== null, "aria-pressed": String(mine === option),
+        disabled: !poll.open || !mayVote, "aria-pressed": String(mine === option),
       }, element("span", text), element("span", String(count ?? "")));
     });
     const total = !counts ? t(replay ? "voteLive" : "voteFirst") : all === 1 ? t("oneAnswer") : t("manyAnswers", all);

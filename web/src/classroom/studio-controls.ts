@@ -26,7 +26,7 @@ export function drawControls({ join, isLive, camera, microphone, isMuted, maySho
   button("camera", "camera", camera === "on" ? "stopVideo" : "startVideo", isLive, camera !== "on", !mayShow);
   // Phones cannot share their screen.
   const canShare = mayShow && "getDisplayMedia" in (navigator.mediaDevices ?? {});
-  button("share", "screen", isSharing ? "stopSharing" : "shareScreen", isLive && canShare).classList.toggle("on", isSharing);
+  button("share", "screen", isSharing ? "stopSharing" : "shareScreen", isSharing || (isLive && canShare)).classList.toggle("on", isSharing);
   button("devices", "settings", "devices", isLive);
   button("leave", "leave", "leave", isLive);
   update(byId("warning"), isLive ? [deviceProblems({ camera, microphone }).join(" ")].filter(Boolean) : []);

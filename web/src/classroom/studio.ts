@@ -1,4 +1,4 @@
-// What this page sends: the member's camera and microphone under the member's name, and a shared screen beside it.
+// What this page sends: the member's camera and microphone under the member's name, and a shared screen beside it. `Place` decides when.
 
 import * as schema from "../../client/src/classroom";
 import { type LongspanError, publish, type Publisher, type PublishEvent } from "../../client/src/index";
@@ -7,12 +7,14 @@ import { after } from "../../client/src/timers";
 import { byId, element } from "../shared/dom";
 import { userToken } from "./api";
 import { screenIn, streamIn } from "./breakout";
+import { type Choice, offer } from "./choice-dialog";
 import { type LessonContext, refusalText } from "./context";
 import { type Device, DeviceDialog, MUSIC, type Opened, type Problems, stop, tracksOf } from "./device-dialog";
 import { Meter } from "./meter";
+import { DEVICES, type Effect, type Ending, Place, type Question } from "./place";
 import { acrossReload } from "./reload";
 import { drawControls } from "./studio-controls";
-import { type Key, t } from "./text";
+import { t } from "./text";
 import { sessionOf } from "./webrtc";
 
 /** The level of `Meter` that counts as speech (-42 dB), and the pause that ends it. Each change is a message to the room. */
@@ -36,6 +38,8 @@ export interface StudioEvents {
   live(): void;
 }
 
+type Off = Partial<Record<Device, boolean>>;
+
 export class Studio {
   private readonly dialog = new DeviceDialog((problems) => {
     // The teacher learns why an invited student does not appear.
@@ -52,34 +56,35 @@ export class Studio {
   private isMicOn = true;
   private isSpeaking = false;
   private hasEncoder = true;
-  /** A reload has ended what this tab sent, and the user has not been asked to go on yet. */
-  private wasLive: boolean = acrossReload("live", () => this.isLive || this.wasLive) ?? false;
-  /** The devices that the user had turned off before that reload. */
-  private readonly wereOff: Partial<Record<Device, boolean>> = acrossReload("off", () => (
-    this.isLive ? { microphone: !this.isMicOn, camera: tracksOf(this.media, "camera").length === 0 && !this.problems.camera } : this.wereOff)) ?? {};
-  /** As of the last update: the room, the number of the breakout room, the message log and the invitation to the stage. */
-  private last = { room: "", group: 0, log: "", invitation: null as number | null };
+  /** Counts the questions, and the releases that withdraw them. */
+  private asked = 0;
+  private readonly place: Place = new Place(Math.floor(Math.random() * DEVICES), acrossReload("live", () => this.isLive || this.place.isInterrupted) ?? false);
+  /** The devices that the user had turned off when she was interrupted. */
+  private wereOff: Off = acrossReload("off", () => this.off) ?? {};
+  /** The number of the breakout room, as of the last update. */
+  private group = 0;
 
   constructor(private readonly lesson: LessonContext, private readonly events: StudioEvents) {
     const on = (id: string, run: () => unknown) => byId(id).addEventListener("click", run);
-    on("teach", () => this.ask(lesson.isTeacher || lesson.group ? "teachTitle" : "invited"));
+    on("teach", () => this.join());
     on("mic", () => this.toggleMic());
     on("camera", () => this.toggleCamera());
-    on("share", () => (this.screen ? this.stopScreen() : this.shareScreen()));
+    on("share", () => (this.screen ? this.act(this.place.unshare()) : this.shareScreen()));
     on("devices", () => this.changeDevices());
-    on("leave", () => this.leave(t("left")));
+    on("leave", () => this.act(this.place.leave()));
     navigator.mediaDevices?.addEventListener("devicechange", () => this.replaceDevice("microphone"));
   }
 
   get isLive(): boolean { return this.publisher !== null; }
+  private get off(): Off { return this.isLive ? { microphone: !this.isMicOn, camera: tracksOf(this.media, "camera").length === 0 && !this.problems.camera } : this.wereOff; }
   stats(): Promise<RTCStatsReport | null> | null { return this.publisher?.stats() ?? null; }
 
   /** What is sent, by stream. */
   get streams(): Map<string, MediaStream> {
     const streams = new Map<string, MediaStream>();
     const { me } = this.lesson;
-    if (this.media) streams.set(streamIn(me, this.last.group), this.media);
-    if (this.screenMedia) streams.set(screenIn(me, this.last.group), this.screenMedia);
+    if (this.media) streams.set(streamIn(me, this.group), this.media);
+    if (this.screenMedia) streams.set(screenIn(me, this.group), this.screenMedia);
     return streams;
   }
 
@@ -91,59 +96,77 @@ export class Studio {
 
   /** Makes what is sent agree with the room's state. It must not wait for anything: the page may be hidden. */
   update(): void {
-    const { liveState: state, me, room, log, isTeacher } = this.lesson;
-    const group = this.lesson.group?.number ?? 0;
-    const invitation = group > 0 ? null : schema.invitationOf(state, me);
-    const before = this.last;
-    // Nobody could remove a student who has lost the room's messages for good.
-    const maySpeak = me !== "" && this.lesson.refusal === null && (isTeacher || (log !== "" && (group > 0 || invitation !== null)));
-    const isRemoved = before.invitation !== null && invitation === null && log === before.log;
-    if (room !== before.room || group !== before.group) this.release(t("left"));
-    else if (!maySpeak || (isRemoved && this.isLive)) this.release(t(isRemoved ? "removed" : "left"));
-    this.last = { room, group, log, invitation };
-    // A log that was lost has taken the teacher's key with it.
-    if (this.isLive && log !== "" && log !== before.log && invitation === null) this.announce();
-    // Returning from a breakout room is no new invitation.
-    const isInvited = invitation !== null && invitation !== before.invitation && group === before.group;
-    // Another tab has left her on the stage, as when its link expired.
-    const isAwaited = before.log === "" && state.get(`stage/${me}`)?.from === me && !this.lesson.streams.has(schema.streamOf(me));
-    const isResuming = (this.wasLive || (isAwaited && log !== "" && group === 0)) && maySpeak && !this.isLive;
-    this.wasLive &&= !maySpeak && log === "";
-    if (isResuming) void this.ask("offAir");
-    else if (isInvited && maySpeak && !isTeacher && !this.isLive) {
-      this.lesson.announce(t("invitedNews"));
-      void this.ask("invited", false);
-    }
-
-    const isMuted = group === 0 && schema.isMuted(state, me);
-    const mayShow = this.hasEncoder && (isTeacher || invitation === null || schema.stageOf(state).find((it) => it.member === me)?.stage.video !== false);
+    const { place, lesson: { shownLive: state, me, name, room, log, isTeacher, refusal, streams } } = this;
+    const group = this.group = this.lesson.group?.number ?? 0;
+    this.perform(place.update({ room, group, log, me, name, isTeacher, isRefused: refusal !== null, state, streams }));
+    const [{ isMuted }, mayShow] = [place, this.hasEncoder && place.mayShow];
     for (const track of tracksOf(this.media, "microphone")) track.enabled = this.isMicOn && !isMuted;
     for (const track of tracksOf(this.screenMedia, "microphone")) track.enabled = !isMuted;
-    if (!mayShow) this.stopScreen();
+    if (!mayShow) this.perform(place.unshare());
     if (!mayShow && tracksOf(this.media, "camera").length > 0) this.setDevice("camera", []);
 
     const stateOf = (device: Device): schema.DeviceState | undefined => (
       this.problems[device] ?? (!this.isLive ? undefined : tracksOf(this.media, device).some(({ enabled }) => enabled) ? "on" : "off"));
     const [camera, microphone] = [stateOf("camera"), stateOf("microphone")];
-    const generation = this.isLive ? this.lesson.streams.get(streamIn(me, group)) : undefined;
-    this.lesson.report({ camera, microphone, speaking: (this.isSpeaking && microphone === "on") || undefined, generation });
+    const generation = this.isLive ? streams.get(streamIn(me, group)) : undefined;
+    this.lesson.report({ camera, microphone, speaking: (this.isSpeaking && microphone === "on") || undefined, generation, ...place.turns });
     drawControls({
-      join: this.isLive || !maySpeak ? null : group > 0 ? "speak" : "teach",
+      join: this.isLive || this.screen || !place.maySpeak ? null : group > 0 ? "speak" : "teach",
       isLive: this.isLive, camera, microphone, isMuted, mayShow, isSharing: this.screen !== null,
     });
   }
 
+  private perform(effects: Effect[]): void {
+    for (const effect of effects) {
+      switch (effect.do) {
+        case "ask": void this.ask(effect.question, effect.takesFocus); break;
+        case "release": this.release(effect.why); break;
+        case "stopScreen": this.stopScreen(); break;
+        case "write":
+          // A teacher may have removed the key meanwhile.
+          void this.lesson.publish(effect.message, { recover: () => effect.message.body === null }).then((isAccepted) => {
+            if (isAccepted) this.place.confirm(effect.message);
+            this.update();
+          });
+      }
+    }
+  }
+
+  private act(effects: Effect[]): void {
+    this.perform(effects);
+    this.changed();
+  }
+
+  private join(): void {
+    const { place } = this;
+    if (!place.isElsewhere || place.is !== "off") return this.act(place.join());
+    const choices: Choice[] = [{ id: "move-here", text: t("moveHere"), run: () => this.act(place.join()) }];
+    if (place.mayAddCamera) choices.push({ id: "second-camera", text: t("secondCamera"), run: () => this.act(place.join(true)) });
+    offer(t("elsewhere"), t("elsewhereHint"), choices);
+  }
+
   /** Shows the devices, and goes on stage if the user wants to. */
-  private async ask(title: Key, takesFocus = true): Promise<void> {
+  private async ask(question: Question, takesFocus: boolean): Promise<void> {
+    if (this.dialog.isOpen) return this.dialog.focus();
     if (this.lesson.isTeacher) this.lesson.moderation.restoreSelf();
-    const off = title === "offAir" ? this.wereOff : {};
-    if (off.camera) this.dialog.wantsCamera = false;
-    const opened = await this.dialog.open(title, null, takesFocus);
-    // Otherwise the class would keep waiting for her.
-    if (!opened?.media && title === "offAir" && this.lesson.isTeacher) void this.lesson.publish(schema.stage(this.lesson.me, null));
-    if (!opened?.media) return;
-    this.isMicOn = !off.microphone;
-    const publisher = this.publish(streamIn(this.lesson.me, this.last.group), opened.media, "camera", (event) => {
+    if (!takesFocus) this.lesson.announce(t("invitedNews"));
+    const off = question === "offAir" ? this.wereOff : {};
+    if (off.camera || question === "secondCamera") this.dialog.wantsCamera = !off.camera;
+    const asked = ++this.asked;
+    const opened = await this.dialog.open(question, null, takesFocus);
+    const { media = null } = opened ?? {};
+    if (asked !== this.asked) return stop(media);
+    if (!opened || !media) return this.act(this.place.decline());
+    this.perform(this.place.accept(tracksOf(media, "camera").length > 0));
+    if (this.place.is === "live") return this.goLive(opened, media, !off.microphone);
+    // The other device has the microphone: two would echo.
+    for (const track of media.getAudioTracks()) track.stop();
+    if (this.place.is === "second") this.sendScreen(new MediaStream(media.getVideoTracks()), "camera");
+  }
+
+  private goLive(opened: Opened, media: MediaStream, isMicOn: boolean): void {
+    this.isMicOn = isMicOn;
+    const publisher = this.publish(streamIn(this.lesson.me, this.group), media, "camera", (event) => {
       if (publisher === this.publisher) this.receive(event);
     });
     this.publisher = publisher;
@@ -156,18 +179,11 @@ export class Studio {
     });
     note("");
     this.take(opened);
-    this.announce();
     this.events.live();
   }
 
-  /** The teacher invites herself: so everybody sees her name, and her place on the stage. */
-  private announce(): void {
-    const { lesson } = this;
-    if (!lesson.isTeacher || this.last.group > 0) return;
-    void lesson.publish(schema.stage(lesson.me, { audio: true, video: tracksOf(this.media, "camera").length > 0, ...(lesson.name && { name: lesson.name }) }));
-  }
-
   private async changeDevices(): Promise<void> {
+    if (this.dialog.isOpen) return;
     const opened = await this.dialog.open("devices", { media: this.media, problems: this.problems });
     if (opened?.media && opened.media !== this.media) this.take(opened);
   }
@@ -186,8 +202,10 @@ export class Studio {
     if (event.type === "degraded") this.withoutEncoder();
     if (event.type !== "status") return;
     const { phase, error } = event;
-    if (phase === "closed" && error) this.leave(describe(error));
-    else if (phase === "open") note(t("live"), true);
+    if (phase === "closed" && error) {
+      this.act(this.place.leave(true));
+      note(describe(error));
+    } else if (phase === "open") note(t("live"), true);
     else if (phase === "reconnecting" && (!error || NETWORK_ERRORS.includes(error.code))) note(t("reconnecting"));
     else if (error) note(describe(error));
   }
@@ -211,24 +229,19 @@ export class Studio {
     this.setDevice("camera", [], "unsupported");
   }
 
-  private leave(why: string): void {
-    this.release(why);
-    this.changed();
-  }
-
   /** Stops sending, and releases every device, including those of an open dialog. */
-  private release(why: string): void {
-    const { lesson, publisher, last } = this;
+  private release(why: Ending): void {
+    const { publisher, media, meter } = this;
+    this.wereOff = this.off;
+    this.asked += 1;
     this.dialog.cancel();
     this.problems = {};
-    if (!publisher) return;
-    const { screen, media, screenMedia, meter } = this;
-    this.publisher = this.screen = this.media = this.screenMedia = this.meter = null;
+    if (publisher ?? this.screen) note(t(why), why !== "moved");
+    this.publisher = this.media = this.meter = null;
     this.isSpeaking = false;
-    for (const it of [media, screenMedia]) stop(it);
-    for (const it of [publisher, screen, meter]) it?.close();
-    note(why, why === t("left") || why === t("removed"));
-    if (lesson.isTeacher && lesson.room === last.room && last.group === 0) void lesson.publish(schema.stage(lesson.me, null));
+    this.stopScreen();
+    stop(media);
+    for (const it of [publisher, meter]) it?.close();
   }
 
   private async toggleMic(): Promise<void> {
@@ -276,13 +289,18 @@ export class Studio {
     // Text stays sharp, and moves less smoothly.
     for (const track of media.getVideoTracks()) track.contentHint = "detail";
     for (const track of media.getAudioTracks()) track.contentHint = "music";
-    const screen = this.publish(screenIn(this.lesson.me, this.last.group), media, "screen", (event) => {
+    this.place.share();
+    this.sendScreen(media, "screen");
+  }
+
+  private sendScreen(media: MediaStream, content: "camera" | "screen"): void {
+    const screen = this.publish(screenIn(this.lesson.me, this.group), media, content, (event) => {
       if (screen !== this.screen) return;
       const error = event.type === "degraded" || (event.type === "status" && event.phase === "closed") ? event.error : null;
-      if (error?.code === "unsupported_codec") this.withoutEncoder();
-      else if (error) note(describe(error));
       // The browser has a button of its own that ends it.
-      if (error || (event.type === "ended" && event.kind === "video")) this.stopScreen();
+      if (error || (event.type === "ended" && event.kind === "video")) this.act(this.place.unshare());
+      if (error?.code === "unsupported_codec" && this.isLive) this.withoutEncoder();
+      else if (error) note(describe(error));
     });
     [this.screen, this.screenMedia] = [screen, media];
     this.changed();
@@ -290,11 +308,9 @@ export class Studio {
 
   private stopScreen(): void {
     const { screen, screenMedia } = this;
-    if (!screen) return;
     this.screen = this.screenMedia = null;
     stop(screenMedia);
-    screen.close();
-    this.changed();
+    screen?.close();
   }
 
   private changed(): void {

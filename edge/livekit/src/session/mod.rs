@@ -70,6 +70,8 @@ pub(crate) struct Session {
     service: Arc<Service>,
     permit: Permit,
     rights: RightsWatch,
+    /// As of the last time that it settled. Nothing wakes the session when the room's messages mute it.
+    may_speak: bool,
     room: Arc<Room>,
     seat: Seat,
     meter: metrics::Session,
@@ -343,7 +345,8 @@ impl Session {
         self.check_negotiation()?;
         self.refresh_token();
         self.tell_room();
-        Ok(self.tell_quality() | self.review_demand())
+        let is_outdated = self.may_speak != self.rights.get().audio;
+        Ok(self.tell_quality() | self.review_demand() | is_outdated)
     }
 
     /// A client that does not take its messages has to resume.

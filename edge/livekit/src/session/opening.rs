@@ -94,7 +94,7 @@ impl Session {
                 Some(changes) => first_profile.with_changes(changes),
                 None => first_profile.clone(),
             },
-            permit.rights(),
+            (permit.rights()).with_mute(streams.rooms.mutes.follow(&permit)),
         );
         // It replaces a known session of its identity, whatever the clock of that one's edge.
         let earlier = meeting
@@ -146,6 +146,7 @@ impl Session {
             track_events: TrackEvents::new(streams.rooms.clone(), room.clone()),
             was_lost: false,
             service: service.clone(),
+            may_speak: rights.get().audio,
             rights,
             meter: streams.rooms.session(&permit, room.clone()),
             request: Some(join.request),

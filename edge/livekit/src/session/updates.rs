@@ -28,6 +28,7 @@ const CLOSED: Duration = Duration::from_secs(1);
 impl Session {
     pub(super) async fn settle(&mut self) -> Result<(), End> {
         let (rights, profile) = (self.rights.get(), &self.profile);
+        self.may_speak = rights.audio;
         let forbidden = self
             .publications
             .remove(|track| !profile.may_publish(rights, track.source(), kind_of(track)));

@@ -13,6 +13,10 @@ pub use privacy::{Privacy, PrivateVote, group_in};
 pub const GROUPS: &str = "breakout/open";
 /// Followed by a member: the key that assigns it to a group.
 pub const SEATS: &str = "breakout/to/";
+/// Followed by a member: the key of its place on the stage.
+pub const STAGE: &str = "stage/";
+/// The key of the rule that mutes all.
+pub const MUTE: &str = "room/mute";
 /// The key of the board's current page.
 pub const PAGE: &str = "board/page";
 /// The topic whose key `longspan.status/MEMBER` holds what that member reports about itself.

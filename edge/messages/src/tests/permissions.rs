@@ -203,3 +203,68 @@ fn only_a_member_who_may_erase_every_stroke_of_a_sheet_clears_it() {
         assert_eq!(outcome(&test.receive(clear)), expected, "{grants:?}");
     }
 }
+
+fn write(test: &mut Fixture, n: u64, key: &str, body: Value) -> Vec<Value> {
+    let topic = key.split('/').next().unwrap();
+    test.receive(
+        json!({"t": "pub", "n": n, "class": "state", "topic": topic, "key": key, "body": body}),
+    )
+}
+
+#[test]
+fn a_student_leaves_the_stage_and_loses_her_permission_once() {
+    let (mut test, place) = (student(), json!({"audio": true, "video": true}));
+    for key in ["stage/anna", "stage/ben"] {
+        test.set("li", key, place.clone());
+    }
+    for (key, body) in [("stage/anna", place.clone()), ("stage/ben", Value::Null)] {
+        assert_eq!(outcome(&write(&mut test, 1, key, body)), "forbidden_topic");
+    }
+    let withdraws = |actions: Vec<Value>| {
+        assert_eq!(outcome(&actions), "sent");
+        actions.contains(&json!("withdraw"))
+    };
+    assert!(withdraws(write(&mut test, 1, "stage/anna", Value::Null)));
+    test.set("anna", "stage/anna", Value::Null);
+    let uninvited = write(&mut test, 2, "stage/anna", Value::Null);
+    assert_eq!(outcome(&uninvited), "forbidden_topic");
+
+    test.set("li", "stage/anna", place);
+    let repeated = write(&mut test, 1, "stage/anna", Value::Null);
+    assert!(!withdraws(repeated), "she has been invited again");
+    test.set("li", "breakout/open", json!({"rooms": [{"room": "one"}]}));
+    assert!(!withdraws(write(&mut test, 3, "stage/anna", Value::Null)));
+}
+
+#[test]
+fn a_member_whose_messages_are_muted_still_reports_its_devices() {
+    let mut test = student();
+    test.member.set_muted(true);
+    for (n, key, expected) in [
+        (1, "longspan.status/anna", "sent"),
+        (2, "longspan.status/ben", "forbidden"),
+        (3, "hand/anna", "forbidden"),
+    ] {
+        assert_eq!(outcome(&write(&mut test, n, key, json!({}))), expected);
+    }
+}
+
+#[test]
+fn a_place_on_the_stage_overrides_mute_all() {
+    let mut test = student();
+    let except = json!({"all": true, "except": ["anna"]});
+    for (key, body, is_muted) in [
+        ("room/mute", json!({"all": false}), false),
+        ("room/mute", json!({"all": true}), true),
+        ("stage/anna", json!({"audio": true}), false),
+        ("stage/anna", json!({"audio": false}), true),
+        ("room/mute", except, false),
+        ("room/mute", Value::Null, true),
+        ("stage/anna", json!("odd"), false),
+    ] {
+        let seating = test.view.seating();
+        test.set("li", key, body.clone());
+        assert_eq!(test.view.is_muted("anna"), is_muted, "{key} {body}");
+        assert_ne!(test.view.seating(), seating);
+    }
+}

@@ -1,4 +1,4 @@
-//! What a view derives from the classroom's keys: the groups' members, the poll's totals and the slide on the board.
+//! What a view derives from the classroom's keys: the groups' members, who is muted, the poll's totals and the slide on the board.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{Cursor, View};
 use crate::{
-    classroom::{GROUPS, PAGE, POLL, Poll, SEATS, TOTALS, Tally, VOTES, Vote},
+    classroom::{GROUPS, MUTE, PAGE, POLL, Poll, SEATS, STAGE, TOTALS, Tally, VOTES, Vote},
     wire::{Body, Event},
 };
 
@@ -15,7 +15,7 @@ use crate::{
 pub(super) struct Derived {
     /// The names of the open groups.
     groups: Vec<String>,
-    /// Counts changes of the groups and their members.
+    /// Counts changes of the groups, their members, the stage and the mutes.
     seating: u64,
     tally: Option<Tally>,
     /// The message with the totals, and the `seq` at which they last changed.
@@ -53,7 +53,19 @@ impl View {
         !self.derived.groups.is_empty()
     }
 
-    /// Differs after each change of the groups or their members.
+    /// Whether a member must send no audio in the main room. As `isMuted` in `longspan-client`.
+    pub fn is_muted(&self, member: &str) -> bool {
+        let rule = self.body(MUTE);
+        let mutes_all = rule["all"] == true;
+        let mut exempt = rule["except"].as_array().into_iter().flatten();
+        if mutes_all && exempt.any(|it| it == member) {
+            return false;
+        }
+        let audio = self.body(&format!("{STAGE}{member}"))["audio"].as_bool();
+        audio.map_or(mutes_all, |audio| !audio)
+    }
+
+    /// Differs after each change of the groups, their members, the stage or the mutes.
     pub fn seating(&self) -> u64 {
         self.derived.seating
     }
@@ -109,7 +121,7 @@ impl View {
     pub(super) fn derive(&mut self, key: &str, event: &Event, before: Option<&Event>) {
         if key == GROUPS {
             self.read_groups();
-        } else if key.starts_with(SEATS) {
+        } else if key.starts_with(SEATS) || key.starts_with(STAGE) || key == MUTE {
             self.derived.seating += 1;
         } else if key == POLL {
             self.recount();

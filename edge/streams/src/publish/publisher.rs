@@ -136,7 +136,7 @@ impl Streams {
                 on_air: OnAir::new(self.rooms.clone(), room.clone(), stream.clone(), &permit),
                 claim,
                 ingest,
-                rights,
+                rights: rights.with_mute(self.rooms.mutes.follow(&permit)),
                 audience: permit.meet.audience.clone(),
                 source: options.source,
                 muted: [false; 2],

@@ -132,6 +132,14 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
     moderate("permissions", json!({"video": true})).await;
     until_constant(&mut class, 9, false).await;
 
+    // Her edge enforces "Mute all" by itself: the teacher has gone.
+    for (rule, is_silent) in [(json!({"all": true}), true), (Value::Null, false)] {
+        let mut page = Socket::once_admitted(&near.http, "math", &token).await;
+        page.set("room/mute", rule).await;
+        drop(page);
+        until_constant(&mut class, 8, is_silent).await;
+    }
+
     let browser = Browser::start().await;
     let mut pages = [
         browser::page(&browser, &far.http).await,

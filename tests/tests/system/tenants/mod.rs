@@ -201,6 +201,18 @@ impl Socket {
         }
     }
 
+    /// Writes a key of the room's state.
+    pub async fn set(&mut self, key: &str, body: Value) {
+        self.sent += 1;
+        let (n, topic) = (self.sent, key.split('/').next());
+        self.send(
+            json!({"t": "pub", "n": n, "class": "state", "topic": topic, "key": key, "body": body}),
+        )
+        .await;
+        let answer = self.next(&["ack", "err"]).await.unwrap();
+        assert_eq!(answer["t"], "ack", "{answer}");
+    }
+
     /// Whether a chat message is accepted.
     pub async fn chats(&mut self) -> bool {
         self.sent += 1;

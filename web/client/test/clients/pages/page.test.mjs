@@ -72,9 +72,8 @@ test("a teacher, a student and a latecomer see the same hands, stage, board and 
     // Breakout rooms are opened for the present members, and closed again.
     await is(teacher, "three are here", "document.getElementById('here').textContent === '3 here'");
     await click(teacher, "#divide");
-    await is(student, "the student is told where to go", "!document.getElementById('where').hidden && /group=math-[12]$/.test(document.getElementById('where').href)");
-    await is(late, "the other one is in the other room", "!document.getElementById('where').hidden");
-    assert.notEqual(await late.eval("document.getElementById('where').href"), await student.eval("document.getElementById('where').href"));
+    const groupOf = (page) => is(page, "a student is moved", "/group=(math-[12])$/.exec(location.search)?.[1]");
+    assert.notEqual(await groupOf(student), await groupOf(late));
     await is(teacher, "the teacher sees both groups filled", "document.querySelectorAll('#groups li').length === 2 && !document.getElementById('groups').textContent.includes('empty')");
     await click(teacher, "#divide");
     await is(student, "the class is called back", "document.getElementById('where').hidden");
@@ -154,11 +153,12 @@ test("with the documented tokens a student speaks, is muted and removed in a hid
   await is(anna, "the hidden page has reconnected", "$('#messages').textContent.includes('back')");
   await anna.turn("normal");
 
-  // The link works as a link, and mute all does not reach a breakout room.
+  // A reload stays in the group, and mute all does not reach a breakout room.
   await is(teacher, "both are here", "$('#here').textContent === '2 here'");
   await click(teacher, "#divide");
-  await is(anna, "she gets a link", "!$('#where').hidden");
-  await run(anna, "location.href = $('#where').href");
+  await is(anna, "she is moved", "location.search.includes('group=')");
+  await run(anna, "window.isOld = true; location.reload()");
+  await is(anna, "she is still there", "!window.isOld && seen('#where')?.startsWith('You are in')");
   await click(anna, "#teach");
   await click(anna, "#go");
   await is(anna, "she speaks in her group", "seen('#sending') === 'You are on stage.' && capturing() === 'audio,video'");
