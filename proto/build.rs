@@ -17,6 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .message_attribute(".longspan.control.v1.RecorderReport", json)
         .message_attribute(".longspan.control.v1.Decision", json)
         .message_attribute(".longspan.control.v1.ScheduledClass", json)
+        .message_attribute(".longspan.control.v1.ObjectLabels", json)
         .compile_protos(
             &["proto/control.proto", "proto/enrolment.proto"],
             &["proto"],

@@ -73,6 +73,7 @@ fn crates_point_only_where_the_architecture_says() {
         ("clock", vec![]),
         ("files", vec![]),
         ("http", vec!["proto", "tls"]),
+        ("bucket", vec!["proto", "http"]),
         ("acme", vec!["proto", "clock", "files", "http", "tls"]),
         ("telemetry", vec!["proto"]),
         ("tls", vec!["clock", "task"]),
@@ -189,7 +190,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "recording",
             vec![
-                "room", "api", "clock", "files", "http", "proto", "relay", "access", "rooms",
+                "room", "api", "clock", "files", "bucket", "proto", "relay", "access", "rooms",
                 "jobs", "sandbox", "media", "streams", "messages",
             ],
         ),
@@ -211,6 +212,7 @@ fn crates_point_only_where_the_architecture_says() {
         (
             "platform",
             vec![
+                "bucket",
                 "room",
                 "proto",
                 "clock",

@@ -2,15 +2,10 @@
 
 use std::{fs::File, os::unix::fs::FileExt, path::Path};
 
-use longspan_proto::{
-    allow_list::AllowList,
-    control::{ExportCopy, StoredExport},
-};
-use object_store::{Attribute, Attributes, ObjectStore};
+use longspan_proto::control::{ExportCopy, StoredExport};
 
 use crate::{
     download::export_objects,
-    s3,
     spool::blocking,
     storage::{StoreError, failed},
 };
@@ -21,16 +16,9 @@ pub async fn upload(
     file: &Path,
     export: &StoredExport,
 ) -> Result<(), StoreError> {
-    let allowed = AllowList::parse(&copy.allow).map_err(StoreError::Failed)?;
-    let bucket = s3::open(&copy.bucket.clone().unwrap_or_default(), Some(allowed))
-        .map_err(StoreError::Failed)?;
-    let key = object_store::path::Path::parse(&copy.key).map_err(|why| failed("write", &why))?;
-    let kind = Attributes::from_iter([(Attribute::ContentType, "video/mp4")]);
+    let begun = longspan_bucket::begin_copy(copy).await;
+    let mut upload = begun.map_err(|why| failed("write", &*why))?;
     let unwritten = |why: object_store::Error| failed("write", &why);
-    let mut upload = bucket
-        .put_multipart_opts(&key, kind.into())
-        .await
-        .map_err(unwritten)?;
     let parts = async {
         for (_, place) in export_objects(export) {
             let (file, mut bytes) = (file.to_owned(), vec![0; (place.end - place.start) as usize]);

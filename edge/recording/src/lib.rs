@@ -51,7 +51,6 @@ mod recorder;
 mod remote;
 mod replay;
 mod replay_error;
-mod s3;
 mod sequel;
 mod spool;
 mod storage;

@@ -19,7 +19,6 @@ use crate::{
     directory::Directory,
     index::{folder, sha256},
     remote::Remote,
-    s3,
 };
 
 /// Concurrent requests of one job or user.
@@ -118,7 +117,7 @@ impl Stores {
         if let Some((_, store)) = open.iter().find(|it| it.0 == *bucket) {
             return Ok(store.clone());
         }
-        let store = Store::new(Backend::Bucket(s3::open(bucket, None)?));
+        let store = Store::new(Backend::Bucket(longspan_bucket::open(bucket, None)?));
         open.insert(0, (bucket.clone(), store.clone()));
         open.truncate(MAX_BUCKETS);
         Ok(store)

@@ -106,7 +106,7 @@ test("applications", async (t) => {
     await world.becomes("[tutor_worker.task.done(), scribe_worker.task.done()]", [true, true]);
   });
 
-  const { s3, objects } = await useMinio(world.backbone, "HK", undo);
+  const { s3, objects, describe } = await useMinio(world.backbone, "HK", undo);
   const start = (room, upload = s3, more = {}) => call("egress.start_room_composite_egress", { room_name: room, file_outputs: [{ filepath: "app/#1 {room_name}", s3: upload }], ...more });
   const stop = async ({ egressId }) => {
     assert.equal((await call("egress.stop_egress", { egress_id: egressId })).status, "EGRESS_ENDING");
@@ -125,7 +125,8 @@ test("applications", async (t) => {
     assert.deepEqual(await start("law", s3, { stream_outputs: [{ urls: ["rtmp://127.0.0.1/live"] }] }), { error: "invalid_argument" });
     assert.deepEqual(await start("law", { ...s3, endpoint: "http://127.0.0.2" }), { error: "invalid_argument" });
     assert.deepEqual(await start("law", { ...s3, region: "elsewhere" }), { error: "failed_precondition" });
-    const started = await start("law");
+    for (const wrong of [{ bucket: "lesons" }, { secret: "another-secret" }]) assert.deepEqual(await start("law", { ...s3, ...wrong }), { error: "invalid_argument" });
+    const started = await start("law", { ...s3, metadata: { course: "law-101" }, tagging: "keep=a-year" });
     assert.deepEqual([started.status, await start("law")], ["EGRESS_ACTIVE", { error: "failed_precondition" }]);
     const rival = world.tenant("rival");
     world.longspan("key", "set", rival.id, "--server-api");
@@ -135,6 +136,7 @@ test("applications", async (t) => {
     const { status, error, fileResults: [file] } = await stop(started);
     assert.deepEqual([status, error, file.location], ["EGRESS_COMPLETE", undefined, `${s3.endpoint}/lessons/app/%231%20law.mp4`]);
     await within("the bucket has it", async () => (await objects()).includes("app/#1 law.mp4"));
+    for (const label of ["law-101", "keep=a-year"]) assert.ok((await describe("app/#1 law.mp4")).includes(label), label);
     await within("the last webhook", () => events.some(({ event }) => event === "egress_ended"));
     const { room, participant, createdAt } = events.find((it) => it.event === "participant_joined" && it.room.name === "law");
     assert.equal(room.metadata, "term 1");

@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, readdir, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { within } from "./backbone.mjs";
 import { freePort } from "./ports.mjs";
@@ -23,5 +23,7 @@ export async function useMinio(backbone, country, undo) {
   backbone.longspan("recording", "store", "set", "main", "--endpoint", `http://${address}`, "--bucket", "lessons", "--country", country,
     "--access-key", "longspan", "--secret-key-file", join(folder, "secret"));
   const objects = async () => (await readdir(bucket, { recursive: true }).catch(() => ["changing/xl.meta"])).filter((file) => file.endsWith("/xl.meta")).map((file) => file.slice(0, -8));
-  return { objects, s3: { endpoint: `http://${address}`, bucket: "lessons", access_key: "longspan", secret } };
+  /** What MinIO keeps about an object, in its own format. */
+  const describe = (key) => readFile(join(bucket, key, "xl.meta"), "latin1");
+  return { objects, describe, s3: { endpoint: `http://${address}`, bucket: "lessons", access_key: "longspan", secret } };
 }

@@ -354,6 +354,9 @@ pub struct Egress {
     pub country: String,
     /// The bucket's name, region, access key and secret key as JSON, until the export has ended.
     pub credentials: Option<crate::vault::Sealed>,
+    /// For the object in that bucket, until the export has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labels: Option<longspan_proto::control::ObjectLabels>,
     /// The file's size, or why there is none. Later exports do not change it.
     pub outcome: Option<Result<u64, String>>,
 }

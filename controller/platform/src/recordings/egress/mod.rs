@@ -2,9 +2,10 @@
 
 mod info;
 mod request;
+mod trial;
 
 use livekit_protocol::{
-    EgressInfo, ListEgressRequest, ListEgressResponse, RoomCompositeEgressRequest,
+    EgressInfo, ListEgressRequest, ListEgressResponse, RoomCompositeEgressRequest, S3Upload,
     StopEgressRequest,
 };
 use longspan_clock::unix_ms;
@@ -37,39 +38,64 @@ impl Recordings {
         request: RoomCompositeEgressRequest,
         author: &Author,
     ) -> Result<EgressInfo, Error> {
-        let (key, bucket) = request::read(request, room, unix_ms()).map_err(Error::Invalid)?;
-        let mut egress = Egress {
-            key,
-            ..Egress::default()
+        let (key, s3) = request::read(request, room, unix_ms()).map_err(Error::Invalid)?;
+        let egress = match s3 {
+            Some(s3) => self.egress_to(room, key, s3).await?,
+            None => Egress {
+                key,
+                ..Egress::default()
+            },
         };
-        if let Some((settings, secret_key)) = bucket {
-            let Bucket {
-                url,
-                name,
-                region,
-                access_key,
-                secret_key,
-                ..
-            } = stores::bucket_of(&settings, secret_key);
-            let uri = url
-                .parse()
-                .map_err(|why| Error::Invalid(format!("invalid URL: {why}")))?;
-            self.cx
-                .settings
-                .outbound
-                .check_for_edges(longspan_http::host(&uri))
-                .await?;
-            let mut stores = self.stores.list().await?.into_iter();
-            let alike = stores.find(|it| {
-                (&it.endpoint, &it.region) == (&settings.endpoint, &region)
-                    && it.tenant.as_ref().is_none_or(|own| **own == *room.tenant)
-            });
-            let credentials = serde_json::json!([name, region, access_key, secret_key]).to_string();
-            egress.credentials = Some(self.cx.cipher().await?.seal(&credentials)?);
-            (egress.url, egress.country) = (url, alike.map(|it| it.country).unwrap_or_default());
-        }
         let id = self.start_for(room, author, Some(&egress)).await?;
         self.egress(&room.tenant, &id).await
+    }
+
+    /// One with a bucket, which is tried.
+    async fn egress_to(
+        &self,
+        room: &RoomName,
+        key: String,
+        mut s3: S3Upload,
+    ) -> Result<Egress, Error> {
+        let outbound = &self.cx.settings.outbound;
+        let labels = request::labels(&s3).map_err(Error::Invalid)?;
+        let (guess, _) = request::destination(s3.clone()).map_err(Error::Invalid)?;
+        let url = stores::bucket_of(&guess, String::new()).url;
+        let named = trial::region_of(outbound, &url).await;
+        s3.region = request::region(&s3, named).map_err(Error::Invalid)?;
+        let (settings, secret_key) = request::destination(s3).map_err(Error::Invalid)?;
+        let it = stores::bucket_of(&settings, secret_key);
+        let uri = (it.url.parse()).map_err(|why| Error::Invalid(format!("invalid URL: {why}")))?;
+        outbound.check_for_edges(longspan_http::host(&uri)).await?;
+        let alike = self.stores.list().await?.into_iter().find(|store| {
+            (&store.endpoint, &store.region) == (&settings.endpoint, &it.region)
+                && (store.tenant.as_ref()).is_none_or(|own| **own == *room.tenant)
+        });
+        let country = alike.map(|store| store.country).unwrap_or_default();
+        // The path and the labels may name people.
+        if !self.cx.backbone.activity(room).await?.allows(&country) {
+            return Err(Error::Refused(outside_residency()));
+        }
+        let credentials = serde_json::json!([it.name, it.region, it.access_key, it.secret_key]);
+        let egress = Egress {
+            key,
+            url: it.url.clone(),
+            country,
+            credentials: Some(self.cx.cipher().await?.seal(&credentials.to_string())?),
+            labels,
+            outcome: None,
+        };
+        trial::upload(&self.copy_to(it, &egress)).await?;
+        Ok(egress)
+    }
+
+    fn copy_to(&self, bucket: Bucket, egress: &Egress) -> ExportCopy {
+        ExportCopy {
+            bucket: Some(bucket),
+            key: egress.key.clone(),
+            allow: self.cx.settings.outbound.allowed().entries(),
+            labels: egress.labels.clone(),
+        }
     }
 
     /// Requests the export of a running recording.
@@ -191,29 +217,22 @@ impl Recordings {
         recording: &Recording,
         cipher: Option<&Cipher>,
     ) -> Option<Option<ExportCopy>> {
-        let Some(Egress {
-            key,
-            url,
-            credentials: Some(sealed),
-            ..
-        }) = recording.progress.egress.as_deref()
+        let egress = recording.progress.egress.as_deref();
+        let Some((egress, sealed)) = egress.and_then(|it| Some((it, it.credentials.as_ref()?)))
         else {
             return Some(None);
         };
         let [name, region, access_key, secret_key]: [String; 4] =
             serde_json::from_str(&cipher?.reveal(sealed).ok()?).ok()?;
-        Some(Some(ExportCopy {
-            bucket: Some(Bucket {
-                url: url.clone(),
-                name,
-                region,
-                access_key,
-                secret_key,
-                prefix: String::new(),
-            }),
-            key: key.clone(),
-            allow: self.cx.settings.outbound.allowed().entries(),
-        }))
+        let bucket = Bucket {
+            url: egress.url.clone(),
+            name,
+            region,
+            access_key,
+            secret_key,
+            prefix: String::new(),
+        };
+        Some(Some(self.copy_to(bucket, egress)))
     }
 }
 
@@ -236,6 +255,6 @@ impl Recording {
             (0, Some(why)) => Some(Err(self.progress.failure.as_ref().unwrap_or(why).clone())),
             (bytes, _) => Some(Ok(bytes)),
         };
-        egress.credentials = None;
+        (egress.credentials, egress.labels) = (None, None);
     }
 }

@@ -1,20 +1,22 @@
 //! What `StartRoomCompositeEgress` asks for. Pure.
 
-use http::Uri;
+use http::{HeaderName, HeaderValue, Uri};
 use livekit_protocol::{
     EncodedFileType, RoomCompositeEgressRequest, S3Upload, encoded_file_output::Output as Upload,
     room_composite_egress_request::Output,
 };
 use longspan_api::{RecordingStore, RecordingStoreRequest};
-use longspan_proto::{ids::RoomName, livekit::room_sid, room_title::title_of, time::Utc};
+use longspan_proto::{
+    control::ObjectLabels, ids::RoomName, livekit::room_sid, room_title::title_of, time::Utc,
+};
 
 use crate::stores;
 
 /// As in S3, in bytes.
 const MAX_KEY: usize = 1_024;
 
-/// A bucket with its secret key.
-type Destination = (RecordingStore, String);
+/// An object's metadata, tags and `Content-Disposition` together, in bytes.
+const MAX_LABELS: usize = 8_192;
 
 /// The file's path, and its bucket.
 #[expect(deprecated, reason = "older SDKs send it")]
@@ -22,7 +24,7 @@ pub(super) fn read(
     mut request: RoomCompositeEgressRequest,
     room: &RoomName,
     now_ms: u64,
-) -> Result<(String, Option<Destination>), String> {
+) -> Result<(String, Option<S3Upload>), String> {
     let live =
         request.stream_outputs.len() + request.segment_outputs.len() + request.image_outputs.len();
     let file = match (request.file_outputs.pop(), request.output) {
@@ -43,7 +45,7 @@ pub(super) fn read(
     }
     let destination = match file.output {
         None => None,
-        Some(Upload::S3(s3)) => Some(destination(s3)?),
+        Some(Upload::S3(s3)) => Some(s3),
         Some(_) => return Err("the upload must be s3; most clouds have an endpoint for it".into()),
     };
     Ok((key(&file.filepath, room, now_ms)?, destination))
@@ -74,7 +76,42 @@ fn key(path: &str, room: &RoomName, now_ms: u64) -> Result<String, String> {
     is_valid.then_some(key).ok_or_else(|| format!("filepath must have at most {MAX_KEY} bytes, and no control characters, //, . or .. as a folder"))
 }
 
-fn destination(s3: S3Upload) -> Result<Destination, String> {
+/// None if the request has none.
+pub(super) fn labels(s3: &S3Upload) -> Result<Option<ObjectLabels>, String> {
+    let mut values = s3.metadata.values().chain([&s3.content_disposition]);
+    let are_headers = values.all(|it| HeaderValue::from_str(it).is_ok())
+        && (s3.metadata.keys()).all(|it| it.parse::<HeaderName>().is_ok());
+    let labels = ObjectLabels {
+        metadata: s3.metadata.clone(),
+        tags: s3.tagging.clone(),
+        content_disposition: s3.content_disposition.clone(),
+    };
+    match prost::Message::encoded_len(&labels) {
+        0 => Ok(None),
+        ..=MAX_LABELS if are_headers => Ok(Some(labels)),
+        _ => Err(format!(
+            "s3: metadata, tagging and content_disposition must be valid in HTTP headers, and have at most {MAX_LABELS} bytes together"
+        )),
+    }
+}
+
+/// The region in which to sign. `named`: the one that the bucket has named.
+pub(super) fn region(s3: &S3Upload, named: Option<String>) -> Result<String, String> {
+    let is_aws = s3.endpoint.trim().is_empty();
+    match (s3.region.as_str(), named) {
+        ("", Some(named)) => Ok(named),
+        ("", None) if is_aws => Err(
+            "s3: AWS names no region for this bucket; check its name, or give the region".into(),
+        ),
+        (given, Some(named)) if is_aws && given != named => {
+            Err(format!("s3: the bucket is in {named}, not in {given}"))
+        }
+        (given, _) => Ok(given.to_owned()),
+    }
+}
+
+/// The bucket, with its secret key. Every region of AWS outside China answers for the buckets of the others.
+pub(super) fn destination(s3: S3Upload) -> Result<(RecordingStore, String), String> {
     if !s3.session_token.is_empty() || !s3.assume_role_arn.is_empty() || s3.proxy.is_some() {
         return Err("s3 needs an access key and a secret; session_token, assume_role_arn and proxy are not supported".into());
     }
@@ -130,6 +167,41 @@ mod tests {
         );
         assert_eq!(key("12:00.mp4", &room, 0).unwrap(), "12:00.mp4");
         assert!(key("a/../b", &room, 0).is_err());
+    }
+
+    #[test]
+    fn a_bucket_names_its_region() {
+        for (endpoint, given, named, expected) in [
+            ("", "", Some("eu-west-1"), Some("eu-west-1")),
+            ("", "", None, None),
+            ("", "us-east-1", Some("eu-west-1"), None),
+            ("", "cn-north-1", None, Some("cn-north-1")),
+            ("minio", "", None, Some("")),
+            ("r2.example", "auto", Some("enam"), Some("auto")),
+        ] {
+            let s3 = S3Upload {
+                endpoint: endpoint.into(),
+                region: given.into(),
+                ..Default::default()
+            };
+            let found = region(&s3, named.map(String::from));
+            assert_eq!(found.ok().as_deref(), expected, "{s3:?}");
+        }
+    }
+
+    #[test]
+    fn labels_stay_within_their_headers() {
+        let with = |name: &str, value: &str| {
+            labels(&S3Upload {
+                metadata: [(name.into(), value.into())].into(),
+                ..Default::default()
+            })
+        };
+        assert_eq!(labels(&S3Upload::default()), Ok(None));
+        assert_eq!(with("class", "数学").unwrap().unwrap().metadata.len(), 1);
+        for (name, value) in [("a b", ""), ("a", "\r\nx: y"), ("a", &"x".repeat(9_000))] {
+            assert!(with(name, value).is_err(), "{name}");
+        }
     }
 
     #[test]

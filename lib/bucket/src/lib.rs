@@ -1,5 +1,7 @@
 //! Connects `object_store` to an S3-compatible bucket, with our own HTTP client.
 
+mod copy;
+
 use std::time::Duration;
 
 use longspan_http::{Client, Error, Options, tls};
@@ -11,6 +13,8 @@ use object_store::{
         HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     },
 };
+
+pub use copy::{begin_copy, refusal};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a whole exchange: a segment of 16 MB at 4 Mbit/s.
