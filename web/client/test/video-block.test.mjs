@@ -43,3 +43,17 @@ test("other reasons for few frames are no block", () => {
   };
   for (const [name, seconds] of Object.entries(cases)) assert.equal(isBlocked(times(30, ...seconds)), false, name);
 });
+
+test("video that arrives whole is undecodable until its first frame", () => {
+  const after = (...seconds) => {
+    const [block, total] = [new VideoBlock("mine"), { bytesReceived: 0, packetsLost: 0, framesDecoded: 0 }];
+    for (const second of [{}, ...seconds]) {
+      for (const name in total) total[name] += second[name] ?? 0;
+      block.sample(new Map([[0, { type: "inbound-rtp", kind: "video", trackIdentifier: "mine", ...total }]]), false);
+    }
+    return block.isUndecodable;
+  };
+  const [arrives, decodes] = [times(BLOCKED_AFTER, { bytesReceived: 9_000 }), { framesDecoded: 1 }];
+  assert.deepEqual([after(...arrives.slice(1)), after(...arrives), after(...arrives, decodes), after(decodes, ...arrives)], [false, true, false, false]);
+  for (const second of [{}, { bytesReceived: 9_000, packetsLost: 1 }]) assert.equal(after(...times(30, second)), false);
+});

@@ -85,6 +85,8 @@ export function watch(options: WatchOptions): Viewer { return new Viewer(options
 /** The error of an edge that would have to convert the stream's audio for a transport, and is at its limit. */
 const TRANSCODE_LIMIT = "too_many_transcodes";
 
+const UNDECODABLE = "the video arrives but does not decode; its encoder must send complete key frames, without intra refresh";
+
 /** After a switch of renditions, how long the old one may still fill a slow link. */
 const SWITCH_MS = 10_000;
 
@@ -417,9 +419,12 @@ export class Viewer extends Emitter<WatchEvent> {
     };
     const sample = () => {
       if (!videoBlock || !current?.stats) return;
-      const wasBlocked = videoBlock.isBlocked;
+      const { isBlocked: wasBlocked, isUndecodable: wasUndecodable } = videoBlock;
       videoBlock.sample(current.stats, this.starved.has("webrtc"));
-      if (videoBlock.isBlocked && this.isReplaced("webrtc")) this.lose("webrtc", new LongspanError("video_blocked", "the network drops WebRTC video packets"), "later", BLOCKED_RETRY_MS);
+      const error = () => (videoBlock?.isUndecodable ? new LongspanError("video_undecodable", UNDECODABLE) : new LongspanError("video_blocked", "the network drops WebRTC video packets"));
+      // Its audio plays on until another transport shows something.
+      if (videoBlock.isUndecodable !== wasUndecodable && !this.isReplaced("webrtc")) this.report(wasUndecodable ? null : refused(error()));
+      if (videoBlock.isBlocked && this.isReplaced("webrtc")) this.lose("webrtc", error(), "later", BLOCKED_RETRY_MS);
       else if (videoBlock.isBlocked) blocked(true);
       else if (wasBlocked) resume();
     };

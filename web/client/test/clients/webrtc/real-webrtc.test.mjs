@@ -1,5 +1,6 @@
 // `publish` and `watch` over WebRTC at the edges of a real backbone.
 
+import { spawn } from "node:child_process";
 import { test } from "node:test";
 import { Backbone, within } from "../../backbone.mjs";
 import { openMediaPage, plays } from "../../media-page.mjs";
@@ -58,4 +59,18 @@ test("the edge drops the video of a camera that is off, although the browser kee
   await within("viewers get black", () => page.eval("brightness() < 10"));
   await page.eval("publisher.replace(media)");
   await within("the camera is seen again", () => page.eval("brightness() > 50"));
+});
+
+test("a latecomer to video with intra refresh gets it over another transport, or is told why not", async (t) => {
+  const backbone = await Backbone.start(["hk"]);
+  t.after(() => backbone.stop());
+  const { http, rtmp } = backbone.edge("hk");
+  const encoder = spawn("ffmpeg", ["-re", "-f", "lavfi", "-i", "testsrc2=size=320x180:rate=15", "-f", "lavfi", "-i", "sine", "-c:a", "aac", "-c:v", "libx264", "-preset", "veryfast",
+    "-tune", "zerolatency", "-x264-params", "intra-refresh=1:keyint=15", "-pix_fmt", "yuv420p", "-f", "flv", `${rtmp}/live/room/anna`], { stdio: "ignore" });
+  t.after(() => encoder.kill("SIGKILL"));
+  const page = await openMediaPage(t, [http]);
+  await within("its only complete key frame is past", async () => /#EXTINF[^]*#EXTINF[^]*#EXTINF/.test(await (await fetch(`${http}/hls/room/anna/index.m3u8`)).text()));
+  await page.eval(`watch({ transports: ["webrtc", "mp4"] }), 1`);
+  await within("the viewer learns why", () => page.eval(`log.some((it) => it.problem?.reason === "video_undecodable")`));
+  await within("it plays, or the reason stays", () => page.eval(`pictures() > 5 || log.findLast(({ type }) => type === "problem").problem !== null`));
 });
