@@ -19,10 +19,9 @@ use longspan_proto::{
 };
 use longspan_relay::node::IncomingQuery;
 use longspan_rooms::{
-    Permit, Protocol, Room, Rooms, TooMany,
+    IsMuted, Permit, Protocol, Room, Rooms, TooMany,
     drain::{AdmissionState, GoingAway},
     groups::{STATE_WAIT, Seat, is_staff},
-    mutes::IsMuted,
     pools::Slot,
 };
 use longspan_task::essential;

@@ -7,7 +7,7 @@
 //! * [`Rooms::authorize`] applies `longspan-access` and the room's limits. Its [`Permit`] says when the session ends.
 //! * A [`Room`] has its state from the controllers, and its [`roster`].
 //! * Users who are to be served elsewhere: [`steering`], [`drain`] and [`cdn`].
-//! * A teacher's [`moderation`], and the [`survey`] of a room's other edges.
+//! * A teacher's [`moderation`] and [`mutes`], and the [`survey`] of a room's other edges.
 //! * What each user costs and gets: [`metrics`] and [`sessions`].
 
 mod authorize;
@@ -32,7 +32,7 @@ pub mod survey;
 
 pub use authorize::{Action, Credential};
 pub use longspan_relay::pools;
-pub use permit::{Meet, Permit, RightsWatch};
+pub use permit::{IsMuted, Meet, Permit, RightsWatch};
 pub use protocol::Protocol;
 pub use room::{Arrivals, Attendance, CountGuard, Origin, Published, Room, Usage, origin};
 pub use rooms::{Config, OnAir, Rooms, TooMany};

@@ -6,12 +6,9 @@ use longspan_proto::user_token::Role;
 
 use crate::{
     groups::{group_of, is_staff},
-    permit::Permit,
+    permit::{IsMuted, Permit},
     room::Room,
 };
-
-/// Says whether one user is muted now. It is called for each frame.
-pub type IsMuted = Box<dyn FnMut() -> bool + Send + Sync>;
 
 /// Begins to follow a room's state for an identity.
 pub type FollowMute = Box<dyn Fn(Arc<Room>, String) -> Option<IsMuted> + Send + Sync>;

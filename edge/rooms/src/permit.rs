@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     groups::HeldSeat,
-    mutes::IsMuted,
     protocol::Protocol,
     room::{Attendance, Room},
     sessions::SessionLog,
@@ -74,6 +73,9 @@ pub struct Meet {
     /// The stream that it watches is private, and its session has checked that it belongs to the audience.
     pub is_in_audience: bool,
 }
+
+/// Says whether one user is muted now. It is called for each frame.
+pub type IsMuted = Box<dyn FnMut() -> bool + Send + Sync>;
 
 /// Follows what a user may publish.
 pub struct RightsWatch {
