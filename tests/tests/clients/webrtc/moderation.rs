@@ -152,10 +152,11 @@ async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
     browser::sees_and_hears(&mut pages[0], "the lesson").await;
     let hls = format!("{}/hls/math/teacher/index.m3u8?token={anna}", far.http);
     eventually("she uses every protocol", async || {
-        http::get(&hls).await.ok()?;
+        http::get(&hls).await.map_err(|why| format!("{why:?}"))?;
         let all = teacher.get("/rooms/math/participants").await;
         (all["participants"][0]["protocols"] == json!(["flv", "hls", "rtmp", "whep", "whip", "ws"]))
             .then_some(())
+            .ok_or(all.to_string())
     })
     .await;
 
