@@ -133,8 +133,8 @@ export class People {
 
   private act(action: Action, member: string): void {
     const { lesson } = this;
-    if (action === "manage") return this.manage(member);
-    if (action === "pen") return this.togglePen(member);
+    if (action === "manage") this.manage(member);
+    if (action === "pen") this.togglePen(member);
     const hand = schema.handsOf(lesson.state).find((it) => it.member === member)?.hand;
     const name = userToken === null ? hand?.name ?? lesson.roster.get(member)?.name : undefined;
     if (action === "invite") invite(lesson, member, typeof name === "string" ? name : undefined);
