@@ -47,6 +47,8 @@ async fn until_closed(viewer: &mut Viewer) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_student_is_silenced_and_removed_whatever_her_client_does() {
+    // Her FLV viewer reads nothing until the end, and must not wait for an encoder too.
+    media::Publisher::prepare(&[0]);
     let backbone = Backbone::start(&ARGS);
     let (near, far) = (backbone.region("hk"), backbone.region("sg"));
     let school = School::create(&Api::admin(&backbone), "north").await;
