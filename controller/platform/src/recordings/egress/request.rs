@@ -1,5 +1,6 @@
 //! What `StartRoomCompositeEgress` asks for. Pure.
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderName, HeaderValue, Uri};
 use livekit_protocol::{
     EncodedFileType, RoomCompositeEgressRequest, S3Upload, encoded_file_output::Output as Upload,
@@ -78,14 +79,22 @@ fn key(path: &str, room: &RoomName, now_ms: u64) -> Result<String, String> {
 
 /// None if the request has none.
 pub(super) fn labels(s3: &S3Upload) -> Result<Option<ObjectLabels>, String> {
-    let mut values = s3.metadata.values().chain([&s3.content_disposition]);
-    let are_headers = values.all(|it| HeaderValue::from_str(it).is_ok())
-        && (s3.metadata.keys()).all(|it| it.parse::<HeaderName>().is_ok());
+    // S3 takes other text in the form of RFC 2047.
+    let as_ascii = |(name, value): (&String, &String)| match value.is_ascii() {
+        true => (name.clone(), value.clone()),
+        false => (
+            name.clone(),
+            format!("=?UTF-8?B?{}?=", STANDARD.encode(value)),
+        ),
+    };
     let labels = ObjectLabels {
-        metadata: s3.metadata.clone(),
+        metadata: s3.metadata.iter().map(as_ascii).collect(),
         tags: s3.tagging.clone(),
         content_disposition: s3.content_disposition.clone(),
     };
+    let mut values = labels.metadata.values().chain([&s3.content_disposition]);
+    let are_headers = values.all(|it| HeaderValue::from_str(it).is_ok())
+        && (s3.metadata.keys()).all(|it| it.parse::<HeaderName>().is_ok());
     match prost::Message::encoded_len(&labels) {
         0 => Ok(None),
         ..=MAX_LABELS if are_headers => Ok(Some(labels)),
@@ -198,7 +207,8 @@ mod tests {
             })
         };
         assert_eq!(labels(&S3Upload::default()), Ok(None));
-        assert_eq!(with("class", "数学").unwrap().unwrap().metadata.len(), 1);
+        let chinese = with("class", "数学").unwrap().unwrap();
+        assert_eq!(chinese.metadata["class"], "=?UTF-8?B?5pWw5a2m?=");
         for (name, value) in [("a b", ""), ("a", "\r\nx: y"), ("a", &"x".repeat(9_000))] {
             assert!(with(name, value).is_err(), "{name}");
         }
