@@ -92,8 +92,8 @@ pub(super) fn labels(s3: &S3Upload) -> Result<Option<ObjectLabels>, String> {
         tags: s3.tagging.clone(),
         content_disposition: s3.content_disposition.clone(),
     };
-    let mut values = labels.metadata.values().chain([&s3.content_disposition]);
-    let are_headers = values.all(|it| HeaderValue::from_str(it).is_ok())
+    let are_headers = (labels.metadata.values().chain([&s3.content_disposition]))
+        .all(|it| HeaderValue::from_str(it).is_ok())
         && (s3.metadata.keys()).all(|it| it.parse::<HeaderName>().is_ok());
     match prost::Message::encoded_len(&labels) {
         0 => Ok(None),
