@@ -138,7 +138,7 @@ async fn a_port_that_another_has_is_named() {
         let regions = backbone.info["regions"].as_array().expect("regions");
         regions[0][node]["quic"].as_str().map(str::to_owned)
     };
-    // A second one, with the configuration of the first but for the ports that it may have.
+    // A second one, with the configuration of the first but for its directory and the ports that it may have.
     let cases = [
         (
             "relay",
@@ -151,10 +151,12 @@ async fn a_port_that_another_has_is_named() {
     ];
     for (role, node, taken, free) in cases {
         let config = backbone.data().join("nodes").join(node).join("config.toml");
+        let own = tempfile::tempdir().expect("a directory");
         let sets: Vec<String> = free
             .iter()
             .chain(&["admin.listen"])
             .map(|key| format!("{key}=127.0.0.1:0"))
+            .chain([format!("data.dir={}", own.path().display())])
             .collect();
         let mut args = vec![role, "--config", config.to_str().expect("text")];
         sets.iter().for_each(|set| args.extend(["--set", set]));
