@@ -42,7 +42,7 @@ type Phase =
   /** `turn`: the newest one at the time. `isPrompt`: the page has asked by itself, because of the member's key. */
   | { is: "asking"; question: Question; turn: number; isPrompt: boolean }
   /** `hasKey`: the room has had the member's key, so its absence is a removal. */
-  | { is: "live"; turn: number; hasVideo: boolean; hasKey: boolean; announcement?: Message }
+  | { is: "live"; hasVideo: boolean; hasKey: boolean; announcement?: Message }
   | { is: "second" };
 
 /** A turn counts up in these steps. The rest is the device's number, which decides between two that begin at once. */
@@ -68,7 +68,7 @@ export class Place {
 
   get is(): Phase["is"] { return this.phase.is; }
   /** For the member's status, by which her other devices learn that this one sends. */
-  get turns(): Pick<schema.Status, "turn" | "screenTurn"> { return { turn: this.phase.is === "live" ? this.phase.turn : undefined, screenTurn: this.screenTurn }; }
+  get turns(): Pick<schema.Status, "turn" | "screenTurn"> { return { turn: this.is === "live" ? this.turn : undefined, screenTurn: this.screenTurn }; }
 
   get maySpeak(): boolean {
     const { me, isRefused, isTeacher, log, group } = this.facts;
@@ -124,7 +124,7 @@ export class Place {
     if (this.phase.is !== "asking") return [];
     if (this.phase.question !== "secondCamera") {
       this.turn = this.turnAfter(this.status.turn);
-      this.phase = { is: "live", turn: this.turn, hasVideo, hasKey: false };
+      this.phase = { is: "live", hasVideo, hasKey: false };
       return this.announce();
     }
     if (!hasVideo) return this.end("left", false);
@@ -166,7 +166,7 @@ export class Place {
     if (needsKey && !key) return this.end(isTeacher && phase.is === "second" ? "left" : "removed", false);
     if (!this.maySpeak) return this.end("left", isTeacher && phase.is === "live");
     const { turn = 0, screenTurn = 0 } = this.status;
-    const isOvertaken = phase.is === "second" ? screenTurn > (this.screenTurn ?? 0) : turn > phase.turn;
+    const isOvertaken = phase.is === "second" ? screenTurn > (this.screenTurn ?? 0) : turn > (phase.is === "live" ? this.turn : phase.turn);
     if (isOvertaken || (phase.is === "asking" && phase.isPrompt && this.isElsewhere)) return this.end("moved", false);
     const effects = !this.mayShow || screenTurn > (this.screenTurn ?? Infinity) ? this.unshare() : [];
     // A log that was lost has taken the teacher's key with it.
