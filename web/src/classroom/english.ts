@@ -45,7 +45,7 @@ export const english = {
   "error.blocked": "Your network blocks audio and video (both UDP and TCP). Try another network, such as a mobile hotspot.",
   "error.other": "Could not send your audio and video: {0}", tryAgain: "Try again",
   removed: "The teacher removed you from the stage.", moved: "You are now on stage from another device.",
-  elsewhere: "You are on stage from another device", elsewhereHint: "Move your camera and microphone here, or add this camera without sound in place of a shared screen.",
+  elsewhere: "You are on stage from another device", elsewhereHint: "Move your camera and microphone here, or add this camera without audio in place of a shared screen.",
   moveHere: "Move here", secondCamera: "Add a second camera", movedToGroup: "You were moved to {0}.",
   live: "You are on stage.", reconnecting: "Connection lost. Reconnecting…", left: "You left the stage.",
 
