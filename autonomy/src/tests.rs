@@ -286,6 +286,21 @@ fn a_class_starts_reconnects_and_is_recorded_later() {
 }
 
 #[test]
+fn the_owner_supersedes_a_tentative_publisher_whichever_edge_settles_first() {
+    for (early, late) in [(A, B), (B, A)] {
+        let mut country = Country::new();
+        let watches = [early, late].map(|edge| country.watch(edge, "t/math"));
+        country.wait(6);
+        let first = country.publish(early, "anna");
+        let second = country.publish(late, "main");
+        country.wait(1);
+        let (node, _) = &mut country.nodes[early];
+        assert_eq!(node.take_overruled(&room("t/math"), &stream(), first), None);
+        assert_eq!(watches.each_ref().map(live), [Some(second); 2]);
+    }
+}
+
+#[test]
 fn a_tentative_publisher_yields_only_after_its_answer() {
     let mut country = Country::with_leader(300);
     let (first, watch) = (country.publish(A, "teacher"), country.watch(A, "t/math"));

@@ -266,8 +266,12 @@ impl Claims {
             is_due(held) && held.stage == Stage::Started && !held.stream.is_settled
         }) {
             let own = &held.stream;
+            // A later generation supersedes this one through the room's state.
             let holder = room.streams().find(|(_, it)| {
-                it.is_settled && it.stream == own.stream && it.publisher != own.publisher
+                it.is_settled
+                    && it.stream == own.stream
+                    && it.publisher != own.publisher
+                    && it.generation < own.generation
             });
             let Some((edge, _)) = holder.filter(|_| !held.is_owner()) else {
                 held.stream.is_settled = true;
