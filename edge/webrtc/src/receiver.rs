@@ -72,8 +72,11 @@ impl Receiver {
         self.lines
     }
 
-    /// `lines` may have a section more than before.
+    /// `lines` may have other sections than before: a track was published or unpublished.
     pub(super) fn set(&mut self, lines: Lines, publishing: &Publishing) {
+        if lines.video.map(|it| it.mid) != self.lines.video.map(|it| it.mid) {
+            (self.layers, self.key_frames) = Default::default();
+        }
         self.lines = lines;
         self.is_audio_muted = publishing.is_audio_muted;
         self.mute_video(publishing.is_video_muted);

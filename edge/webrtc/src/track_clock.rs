@@ -2,6 +2,7 @@
 //! (RFC 3550 §5.1); sender reports say which of their times belong together. Pure. All times are in µs.
 
 use longspan_media::{AUDIO_MISSING_AFTER, Kind};
+use str0m::media::Mid;
 
 /// How far a frame moves with each frame towards its place beside the audio: not visible.
 const STEP: i64 = 1_000;
@@ -37,6 +38,8 @@ impl ClockId {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Clock {
+    /// The section in which its frames come.
+    section: Option<Mid>,
     /// What to add to its time.
     offset: Option<i64>,
     /// The browser's wall clock at its time 0.
@@ -58,6 +61,17 @@ struct Clock {
 pub(super) struct TrackClocks(Vec<Clock>);
 
 impl TrackClocks {
+    /// A frame has come in this section. A track that is published again has another section, and a new clock.
+    pub(super) fn set_section(&mut self, id: ClockId, section: Mid) {
+        let clock = self.clock(id);
+        if clock.section != Some(section) {
+            *clock = Clock {
+                section: Some(section),
+                ..Clock::default()
+            };
+        }
+    }
+
     /// A sender report: the browser's wall clock at a time of the track.
     pub(super) fn report(&mut self, id: ClockId, wall: u64, time: u64) {
         let clock = self.clock(id);
@@ -190,6 +204,23 @@ mod tests {
                 before[0].abs_diff(before[1]) <= NOTICEABLE as u64,
                 "{before:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_track_that_is_published_again_continues_in_time() {
+        for kind in [Kind::Audio, Kind::Video] {
+            let (mut clocks, id) = (TrackClocks::default(), ClockId::new(kind, 0));
+            for (section, start, arrived) in [
+                ("0", 900_000_000, 50_000),
+                ("1", 7_000_000, 4_000_000),
+                ("2", 40_000_000_000, 8_000_000),
+            ] {
+                for after in [0, 40_000] {
+                    clocks.set_section(id, section.into());
+                    assert_eq!(clocks.map(id, start + after, arrived), arrived + after);
+                }
+            }
         }
     }
 

@@ -224,6 +224,7 @@ fn timestamp(clocks: &mut TrackClocks, started: Instant, received: &Received) ->
         kind, place, data, ..
     } = received;
     let source = ClockId::new(*kind, place.layer);
+    clocks.set_section(source, data.mid);
     if let Some(report) = &data.last_sender_info {
         let wall = report.ntp_time.duration_since(UNIX_EPOCH);
         let wall = wall.map_or(0, |wall| wall.as_micros() as u64);
