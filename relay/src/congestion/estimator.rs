@@ -461,8 +461,11 @@ impl Estimator {
     fn is_troubled(&mut self, now: Time, sample: &Sample) -> bool {
         let queue = self.queue_of(sample, self.pace(), 6).unwrap_or_default();
         let before = std::mem::replace(&mut self.queue, queue);
+        // Acknowledgements alone meet the queue of the other direction, whose measurements a test would disturb.
+        let sends = self.demand > 0.0 || 2.0 * self.peak.0 > FIRST_TEST;
         // After a stall of a process the delay falls again from one sample to the next.
-        let stands = self.has_queue(before) && 10 * queue >= 9 * before && !self.is_starved;
+        let stands =
+            sends && self.has_queue(before) && 10 * queue >= 9 * before && !self.is_starved;
         let is_suspicious = matches!(self.limit, Limit::None)
             && self.loss.share() > SUSPICIOUS_LOSS
             && self.loss.evidence() > 10.0
@@ -529,9 +532,11 @@ impl Estimator {
             let queue = self.queue_of(sample, Some(rate), 4);
             queue.is_some_and(|it| self.has_queue(it))
         };
-        // Random loss can make a faster test agree with an estimate, so that alone confirms none.
+        // Random loss can make a faster test agree with an estimate, so that alone confirms none. Nor does a delay that the
+        // test has not raised.
+        let has_queued = has_queue(sample, rate) && sample.stretch > QUEUEING;
         let is_known = self.bottleneck().is_some_and(|it| {
-            (it.is_confirmed || it.is_policer || has_queue(sample, rate))
+            (it.is_confirmed || it.is_policer || has_queued)
                 && it.agrees(sample.delivered / (1.0 - self.loss.share()))
         });
         // A slower test would only prolong the overload.
@@ -592,6 +597,15 @@ impl Estimator {
             }
         };
         let is_crowding = self.is_busy && high.stretch > CROWDING && self.is_confirmed();
+        // A delay that a test below the delivery rate still meets is that of a longer route.
+        // If it is a queue that drains, the base follows it down.
+        if let Some(rtt) = sample.rtt
+            && control_for.is_some()
+            && sample.stretch < QUEUEING
+            && (self.queue_of(sample, Some(sample.sent), 6)).is_some_and(|it| self.has_queue(it))
+        {
+            self.base.set(now, rtt);
+        }
         match kind {
             Kind::Trouble if has_passed && high.loss <= random_loss => self.loss.settle(true),
             Kind::Trouble if has_passed => self.found(now, carried.max(self.needed()), is_policer),

@@ -9,12 +9,15 @@ mod link;
 mod load;
 mod narrow;
 
-use std::time::{Duration, Instant};
+use std::{
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use longspan_lab::wan::{Jitter, Loss, Profile, Rate};
 use longspan_proto::wire::Priority;
 use longspan_relay::quic::transport::{Controller, Transport};
-use longspan_sim::quic::{Counts, Pair, Quic};
+use longspan_sim::quic::{Pair, Quic};
 
 use load::{Bulk, Kind, Lessons};
 
@@ -24,12 +27,14 @@ const ALLOWED: Duration = Duration::from_millis(100 + 250);
 
 /// `SIM_SEED` instead of 1: for other losses and jitter.
 fn seed() -> u64 {
-    seed_or(1)
+    let told = std::env::var("SIM_SEED").ok();
+    told.and_then(|seed| seed.parse().ok()).unwrap_or(1)
 }
 
-fn seed_or(default: u64) -> u64 {
-    let told = std::env::var("SIM_SEED").ok();
-    told.and_then(|seed| seed.parse().ok()).unwrap_or(default)
+/// So many seeds from [`seed`] on, or `SIM_SEEDS`.
+fn seeds(count: u64) -> Range<u64> {
+    let told = std::env::var("SIM_SEEDS").ok();
+    seed()..seed() + told.and_then(|it| it.parse().ok()).unwrap_or(count)
 }
 
 fn secs(seconds: u64) -> Duration {
@@ -174,12 +179,15 @@ fn two_connections_come_to_share_a_link() {
     }
 }
 
-/// So many lessons through 10 s of brownout: the counts meanwhile, the share of frames
+/// So many lessons through 10 s of brownout: the share of packets that the queue drops meanwhile, the share of frames
 /// later than 2 s during it, and the share that is late from 3 s after it.
-fn brownout(controller: Controller, count: u64) -> (Counts, f64, f64) {
-    // Most seeds miss one of the bounds of five lessons, so the test only shows that they can be met.
-    let mut net = pair(controller, ONE_WAY, &Profile::internet(), seed_or(8));
+fn brownout(count: u64, seed: u64) -> [f64; 3] {
+    let mut net = pair(Controller::Ours, ONE_WAY, &Profile::internet(), seed);
     let mut lessons = Lessons::new(count);
+    // A node tells its links the bitrate of their tracks.
+    net.sender()
+        .flow()
+        .with(|sender| sender.set_demand(count * 2_500_000, false));
     lessons.run(&mut net, secs(5));
     // 80 ms more each way, 15 % loss, 20 Mbit/s: with repeats 5 lessons ask for 14.7.
     net.change(ONE_WAY, &Profile::brownout());
@@ -192,24 +200,24 @@ fn brownout(controller: Controller, count: u64) -> (Counts, f64, f64) {
     lessons.finish(&mut net, secs(5));
     let during = lessons.later_than(secs(2), began, healed);
     let after = lessons.later_than(ALLOWED, healed + secs(3), net.now);
-    println!(
-        "{controller:?}, {count} lessons: {during:.3} late, {after:.3} after it; {:.3} dropped, {:.1} ms waited",
-        counts.dropped_share(),
-        counts.mean_wait_ms()
-    );
-    (counts, during, after)
+    let figures = [counts.dropped_share(), during, after];
+    println!("{count} lessons, seed {seed}: {figures:.3?}");
+    figures
 }
 
 #[test]
 fn a_brownout_costs_what_it_takes_and_no_more() {
-    let (counts, during, after) = brownout(Controller::Ours, 5);
-    assert!(counts.dropped_share() < 0.02, "{counts:?}");
+    // A single retransmission that is lost again makes 1 % of a run's last frames late, so the bounds are for the mean.
+    let runs = Vec::from_iter(seeds(16).map(|seed| brownout(5, seed)));
+    let [dropped, during, after] =
+        [0, 1, 2].map(|at| runs.iter().map(|run| run[at]).sum::<f64>() / runs.len() as f64);
+    assert!(dropped < 0.02, "{dropped} dropped");
     assert!(during < 0.10, "{during} later than 2 s");
     assert!(after <= 0.01, "{after} late after it healed");
     // Of 25 Mbit/s with repeats 29.4 are asked for; what the link does not carry waits at the
     // sender, where it can be chosen.
-    let (counts, ..) = brownout(Controller::Ours, 10);
-    assert!(counts.dropped_share() < 0.15, "{counts:?}");
+    let [dropped, ..] = brownout(10, seed());
+    assert!(dropped < 0.15, "{dropped} dropped");
 }
 
 #[test]

@@ -9,17 +9,10 @@ use longspan_proto::{
     wire::{LinkCondition, Priority},
 };
 
-use super::{link::Link, secs, seed};
+use super::{link::Link, secs, seeds};
 
 const RTT: Duration = Duration::from_millis(100);
 const DEADLINE: Duration = Duration::from_millis(400);
-
-fn seeds() -> std::ops::Range<u64> {
-    let count = std::env::var("SIM_SEEDS")
-        .ok()
-        .and_then(|it| it.parse().ok());
-    seed()..seed() + count.unwrap_or(1)
-}
 
 fn narrow(mbit: u64, queue_ms: u64, loss: f64) -> Profile {
     Profile {
@@ -98,7 +91,7 @@ fn is_near(estimate: u64, mbit: u64) -> bool {
 
 #[test]
 fn a_lesson_fits_a_narrow_link_whatever_its_queue() {
-    for seed in seeds() {
+    for seed in seeds(1) {
         for (mbit, queue_ms) in [
             (5, 10),
             (5, 100),
@@ -121,7 +114,7 @@ fn a_lesson_fits_a_narrow_link_whatever_its_queue() {
 
 #[test]
 fn twice_the_capacity_is_noticed_and_costs_only_video_between_key_frames() {
-    for seed in seeds() {
+    for seed in seeds(10) {
         for queue_ms in [10, 1_000] {
             let mut link = warmed_up(RTT, &narrow(20, queue_ms, 0.0), 15, true, seed);
             let status = link.status;
@@ -136,7 +129,7 @@ fn twice_the_capacity_is_noticed_and_costs_only_video_between_key_frames() {
 
 #[test]
 fn random_loss_on_a_narrow_link_gets_fec_within_the_capacity() {
-    for seed in seeds() {
+    for seed in seeds(1) {
         for lessons in [3, 15] {
             let mut link = warmed_up(RTT, &narrow(20, 100, 0.1), lessons, true, seed);
             let before = link.net.counts[0];
@@ -172,7 +165,7 @@ fn fec_makes_no_link_worse() {
     for (mbit, queue_ms, loss, rtt_ms) in cases {
         let [with, without] = [true, false].map(|uses_fec| {
             let (rtt, profile) = (Duration::from_millis(rtt_ms), narrow(mbit, queue_ms, loss));
-            let all = seeds()
+            let all = seeds(1)
                 .map(|seed| measure(&mut warmed_up(rtt, &profile, 1, uses_fec, seed), secs(14)));
             let all: Vec<Figures> = all.collect();
             let mean = |of: fn(&Figures) -> f64| all.iter().map(of).sum::<f64>() / all.len() as f64;
@@ -191,7 +184,7 @@ fn fec_makes_no_link_worse() {
 
 #[test]
 fn a_policed_link_is_noticed_and_cleared_by_padding_alone() {
-    for seed in seeds() {
+    for seed in seeds(1) {
         for burst in [6e3, 100e3] {
             let mut link = warmed_up(RTT, &Profile::clean(), 1, true, seed);
             link.net.police(Some((1e6, burst)));
@@ -224,7 +217,7 @@ fn a_policed_link_is_noticed_and_cleared_by_padding_alone() {
 
 #[test]
 fn reordering_is_not_loss() {
-    for seed in seeds() {
+    for seed in seeds(1) {
         for (share, most_bytes) in [(0.1, 1.25), (0.3, 1.5)] {
             let profile = Profile {
                 jitter: Jitter::Uniform { share },
