@@ -58,8 +58,8 @@ pub(super) struct Hub {
     view_changed: Notify,
     /// The same for followers, which have its receivers.
     followers: watch::Sender<()>,
-    /// The last [`View::seating`], for those who wait for nothing else.
-    seating: watch::Sender<u64>,
+    /// The last [`View::arrangement`], for those who wait for nothing else.
+    arrangement: watch::Sender<u64>,
     /// The leader of the room's placement group that was found last.
     leader: watch::Sender<Option<Leader>>,
     /// Something waits to be sent to the leader.
@@ -109,7 +109,7 @@ impl Hub {
             state: Mutex::new(State::new(&limits)),
             view_changed: Notify::new(),
             followers: watch::Sender::new(()),
-            seating: watch::Sender::new(0),
+            arrangement: watch::Sender::new(0),
             leader: watch::Sender::new(None),
             has_requests: Notify::new(),
             call_stalled: Notify::new(),
@@ -142,9 +142,9 @@ impl Hub {
         self.followers.subscribe()
     }
 
-    /// Notifies when [`View::seating`] changes.
-    pub fn follow_seating(&self) -> watch::Receiver<u64> {
-        self.seating.subscribe()
+    /// Notifies when [`View::arrangement`] changes.
+    pub fn follow_arrangement(&self) -> watch::Receiver<u64> {
+        self.arrangement.subscribe()
     }
 
     /// Completes once the view is loaded and `is_met`. It is checked again at each of the `changes`.
@@ -330,8 +330,9 @@ impl Hub {
         loop {
             self.view_changed.notified().await;
             self.followers.send_replace(());
-            let seating = self.view(View::seating);
-            (self.seating).send_if_modified(|last| std::mem::replace(last, seating) != seating);
+            let arrangement = self.view(View::arrangement);
+            (self.arrangement)
+                .send_if_modified(|last| std::mem::replace(last, arrangement) != arrangement);
             let now = context.clock.now();
             let (here, in_room) = {
                 let state = self.lock();

@@ -264,13 +264,13 @@ impl Messages {
         let (hub, _in_use) = self.with_hub(seat.room, |hub| (hub.clone(), hub.follow()));
         let number = |view: &View| view.group_of(&seat.identity).map(|group| group.number);
         let is_met = |view: &View| (number(view) == Some(seat.group)) == is_held;
-        hub.wait_for(hub.follow_seating(), is_met).await;
+        hub.wait_for(hub.follow_arrangement(), is_met).await;
     }
 
     /// While the view is not loaded, the last answer holds.
     fn follow_mute(self: &Arc<Self>, room: Arc<Room>, identity: String) -> IsMuted {
         let (hub, in_use) = self.with_hub(room, |hub| (hub.clone(), hub.follow()));
-        let (mut changes, mut is_muted) = (hub.follow_seating(), false);
+        let (mut changes, mut is_muted) = (hub.follow_arrangement(), false);
         changes.mark_changed();
         Box::new(move || {
             let _in_use = &in_use;

@@ -262,9 +262,9 @@ fn a_place_on_the_stage_overrides_mute_all() {
         ("room/mute", Value::Null, true),
         ("stage/anna", json!("odd"), false),
     ] {
-        let seating = test.view.seating();
+        let arrangement = test.view.arrangement();
         test.set("li", key, body.clone());
         assert_eq!(test.view.is_muted("anna"), is_muted, "{key} {body}");
-        assert_ne!(test.view.seating(), seating);
+        assert_ne!(test.view.arrangement(), arrangement);
     }
 }

@@ -16,7 +16,7 @@ pub(super) struct Derived {
     /// The names of the open groups.
     groups: Vec<String>,
     /// Counts changes of the groups, their members, the stage and the mutes.
-    seating: u64,
+    arrangement: u64,
     tally: Option<Tally>,
     /// The message with the totals, and the `seq` at which they last changed.
     totals: Option<(Arc<Event>, u64)>,
@@ -66,8 +66,8 @@ impl View {
     }
 
     /// Differs after each change of the groups, their members, the stage or the mutes.
-    pub fn seating(&self) -> u64 {
-        self.derived.seating
+    pub fn arrangement(&self) -> u64 {
+        self.derived.arrangement
     }
 
     /// Whether the board shows this page of a deck, or has shown it within the recent messages.
@@ -122,7 +122,7 @@ impl View {
         if key == GROUPS {
             self.read_groups();
         } else if key.starts_with(SEATS) || key.starts_with(STAGE) || key == MUTE {
-            self.derived.seating += 1;
+            self.derived.arrangement += 1;
         } else if key == POLL {
             self.recount();
         } else if key.starts_with(VOTES)
@@ -142,7 +142,7 @@ impl View {
         let groups = open["rooms"].as_array().into_iter().flatten();
         let names = groups.map(|group| group["room"].as_str().map(str::to_owned));
         self.derived.groups = names.collect::<Option<_>>().unwrap_or_default();
-        self.derived.seating += 1;
+        self.derived.arrangement += 1;
     }
 
     fn recount(&mut self) {
