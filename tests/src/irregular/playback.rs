@@ -76,7 +76,7 @@ impl Playback {
     /// Checks it against what the publisher's edge has `sent`.
     pub fn assert_plays(&self, sent: &[(u64, Sent)], output: Output) {
         self.assert_ordered();
-        self.assert_in_sync();
+        self.assert_in_sync(&overtaken(sent));
         for kind in Kind::ALL {
             self.assert_complete(kind, sent, output);
             match output {
@@ -131,8 +131,8 @@ impl Playback {
         }
     }
 
-    /// Each video frame is shown while the audio plays that was captured with it.
-    fn assert_in_sync(&self) {
+    /// Each video frame is shown while the audio plays that was captured with it, unless it was [`overtaken`].
+    fn assert_in_sync(&self, overtaken: &[u64]) {
         let [video, audio] = &self.0;
         let audio: Vec<_> = audio
             .iter()
@@ -145,7 +145,9 @@ impl Playback {
             };
             newest = Some(captured);
             let mut steps = video[index.saturating_sub(1)..].windows(2).take(2);
-            if steps.any(|pair| pair[1].span.start <= pair[0].span.start + CATCH_UP_STEP) {
+            if steps.any(|pair| pair[1].span.start <= pair[0].span.start + CATCH_UP_STEP)
+                || overtaken.contains(&captured)
+            {
                 continue;
             }
             let span = &frame.span;
@@ -201,6 +203,24 @@ fn samples(sent: &[(u64, Sent)]) -> impl Iterator<Item = (u64, &Sample)> {
         Sent::Track(_, TrackEvent::Sample { sample, .. }) => Some((*now, sample)),
         _ => None,
     })
+}
+
+/// The capture times of frames that arrived after the edge had sent black or an earlier image for a later time. Such a frame
+/// can only follow its replacement, also in an output that leaves the replacement out.
+fn overtaken(sent: &[(u64, Sent)]) -> Vec<u64> {
+    let (mut overtaken, mut newest, mut until) = (Vec::new(), None, None);
+    for (_, frame) in samples(sent).filter(|(_, sample)| sample.kind == Kind::Video) {
+        let captured = capture_time(&frame.data);
+        if captured > newest {
+            newest = captured;
+            if Some(frame.timestamp) > until {
+                continue;
+            }
+            overtaken.extend(captured);
+        }
+        until = Some(frame.timestamp + CATCH_UP_STEP);
+    }
+    overtaken
 }
 
 /// A time within each pause that is longer than [`SKIPPED_PAUSE`].

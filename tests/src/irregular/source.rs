@@ -9,6 +9,8 @@ use longspan_media::{AudioCodec, Codec, Content, Packet, VideoCodec, VideoSource
 pub const TICK: u64 = 10_000;
 /// With DTX, libopus sends one of so many packets.
 const DTX_PACKETS: u64 = 21;
+/// Seeds in which a joining edge gets its first audio late (225, 804), and with a frame that arrives just after its replacement.
+const RARE: [u64; 7] = [188, 225, 440, 463, 573, 763, 804];
 /// Precedes the time in a frame's data.
 const MARK: &[u8] = b"captured";
 /// H.264 at 1920x1080 and at 640x360.
@@ -228,11 +230,16 @@ impl Random {
     }
 }
 
-/// The sources of the seeds `0..64`, or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
+/// The sources of the seeds `0..64` and [`RARE`], or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
 pub fn sources(audio: AudioCodec) -> impl Iterator<Item = Source> {
-    let seeds = std::env::var("LONGSPAN_TEST_SOURCES").unwrap_or("0..64".into());
-    let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
-    (first.parse().unwrap()..end.parse().unwrap()).map(move |seed| {
+    let seeds = match std::env::var("LONGSPAN_TEST_SOURCES") {
+        Ok(seeds) => {
+            let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
+            Vec::from_iter(first.parse().unwrap()..end.parse().unwrap())
+        }
+        Err(_) => Vec::from_iter((0..64).chain(RARE)),
+    };
+    seeds.into_iter().map(move |seed| {
         println!("seed {seed}, {audio:?}");
         Source::new(seed, audio)
     })

@@ -346,7 +346,7 @@ impl Ingest {
     /// `None` without a decoder config, and where viewers could not decode the frame.
     fn video_sample(
         &mut self,
-        mut timestamp: u64,
+        timestamp: u64,
         key: bool,
         composition: i64,
         data: Bytes,
@@ -370,13 +370,9 @@ impl Ingest {
         if key && self.repeater.is_repeating() {
             data = config.spliced(data);
         }
-        if timestamp < self.next_video_from {
-            timestamp = self.next_video_from;
-            self.next_video_from += 1_000;
-        }
         let sample = Sample {
             kind: Kind::Video,
-            timestamp,
+            timestamp: timestamp.max(self.next_video_from),
             composition,
             key,
             discardable: !key && !self.is_encrypted && config.is_discardable(&data),
@@ -389,6 +385,9 @@ impl Ingest {
         let is_decodable = self.repeater.video(&sample, wall);
         self.changed |= self.repeater.is_black() != was_black;
         self.has_skipped |= !is_decodable && self.repeater.queues;
+        if is_decodable && timestamp < self.next_video_from {
+            self.next_video_from += REPEAT_STEP;
+        }
         is_decodable.then_some(sample)
     }
 

@@ -165,15 +165,18 @@ fn playlists_keep_the_rules_and_agree_between_edges() {
         }
         playback.assert_plays(&sent, Output::Hls);
         let mut later = watch(&sent, joins_at);
-        // That edge does not know how much silence has to precede its first audio.
-        if let Some((sequence, segment)) = later.pop_first() {
+        // That edge does not know how much silence has to precede the publisher's first audio, which may be in a later segment.
+        while let Some((sequence, segment)) = later.pop_first() {
             let [own, other] = [&segment, &first[&sequence]].map(|(duration, data)| {
                 let mut playback = Playback::default();
                 playback.push_fragments(data);
-                let [video, _] = playback.0;
-                (duration, video)
+                let [video, audio] = playback.0;
+                ((duration, video), audio)
             });
-            assert_eq!(own, other, "segment {sequence}");
+            assert_eq!(own.0, other.0, "segment {sequence}");
+            if own.1.iter().any(|frame| frame.captured.is_some()) {
+                break;
+            }
         }
         for (sequence, segment) in later {
             assert_eq!(first.get(&sequence), Some(&segment), "segment {sequence}");
