@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Runs `database set`, and returns its exit code and errors.
-fn set_database(backbone: &Backbone, url: &str, options: &[&str]) -> (i32, String) {
+pub(super) fn set_database(backbone: &Backbone, url: &str, options: &[&str]) -> (i32, String) {
     let file = backbone.data().join("database-url");
     fs::write(&file, format!("\u{feff}{url}\r\n")).unwrap();
     let (code, _, errors) = backbone.run(
