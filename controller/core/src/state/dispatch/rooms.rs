@@ -218,6 +218,9 @@ impl State {
             }
             Ok(StoreReply::Committed(revision)) => {
                 self.store.mirror_writes(writes, revision);
+                if self.rooms.published(&name, &stream).is_none() {
+                    self.claims_mut().delete_stream_resource(&name, &stream);
+                }
                 self.delivery_mut().notify_room(&name);
             }
             Err(Error::Conflict) => self.stream_ended(&name, &stream),
@@ -237,6 +240,11 @@ impl State {
         let published = self.rooms.published(room, stream);
         if published.is_some_and(|p| p.resource.generation == generation && p.session == session) {
             self.stream_ended(room, stream);
+            // A commit that restores its resource may be under way.
+            if self.claims.is_busy(room, stream) {
+                self.claims
+                    .mark_uncertain(room.clone(), stream.clone(), generation);
+            }
             self.claims_mut().delete_stream_resource(room, stream);
         }
     }

@@ -293,7 +293,7 @@ impl State {
             }
             Purpose::Claim(room, stream) => self.claim_step((room, stream), result),
             Purpose::DeleteStream(room, stream, generation) => match result {
-                Ok(_) => self.store.forget(&Key::Stream(room, stream)),
+                Ok(_) => self.store.forget(Key::Stream(room, stream)),
                 // A conflict may also mean that this controller's election has expired, and that the resource remains.
                 Err(Error::Conflict) if !self.is_left_over(&room, &stream, generation) => {}
                 Err(_) => self.claims.mark_uncertain(room, stream, generation),

@@ -32,6 +32,9 @@ pub(crate) struct Store {
     read_revision: Revision,
     /// The store's resources, as far as they are known.
     mirror: BTreeMap<Key, StoredValue>,
+    /// The last known revision of each resource that this controller has deleted, until the watch reports the deletion. The
+    /// watch may report that revision before it.
+    deleted: BTreeMap<Key, Revision>,
 }
 
 /// A resource as the store had it last.
@@ -205,8 +208,10 @@ impl Store {
     }
 
     /// This controller has deleted a resource.
-    pub fn forget(&mut self, key: &Key) {
-        self.mirror.remove(key);
+    pub fn forget(&mut self, key: Key) {
+        if let Some(stored) = self.mirror.remove(&key) {
+            self.deleted.insert(key, stored.revision);
+        }
     }
 
     /// A lease has ended. Forgets those of these resources that it held.
@@ -248,6 +253,7 @@ impl StoreMut<'_> {
     /// Replaces all resources. Returns the keys of the earlier ones.
     pub fn replace_mirror(&mut self, snapshot: &Snapshot, has_lost: bool) -> Vec<Key> {
         let before = std::mem::take(&mut self.store.mirror);
+        self.store.deleted.clear();
         for entry in &snapshot.entries {
             if let Some(key) = Key::parse(&entry.key) {
                 self.store.mirror_put(key, entry.into());
@@ -273,8 +279,8 @@ impl StoreMut<'_> {
         match event {
             store::Event::Put(entry) => {
                 let key = Key::parse(&entry.key)?;
-                let known = self.store.mirror.get(&key);
-                if known.is_some_and(|known| known.revision >= entry.revision) {
+                let known = self.store.mirror.get(&key).map(|known| &known.revision);
+                if known.max(self.store.deleted.get(&key)) >= Some(&entry.revision) {
                     return None;
                 }
                 let stored = StoredValue::from(&entry);
@@ -284,6 +290,9 @@ impl StoreMut<'_> {
             }
             store::Event::Delete(key) => {
                 let key = Key::parse(&key)?;
+                if self.store.deleted.get(&key) < Some(&revision) {
+                    self.store.deleted.remove(&key);
+                }
                 let known = self.store.mirror.get(&key);
                 if known.is_some_and(|known| known.revision > revision) {
                     return None;

@@ -270,6 +270,59 @@ fn stream_granted_to_another_edge_is_not_restored() {
     assert!(world.state().rooms[&room("class")].streams.is_empty());
 }
 
+/// The store executes each call, answers it and reports its change, and the release falls anywhere among these.
+#[test]
+fn a_stream_that_is_released_during_its_restoration_stays_ended() {
+    type Step = fn(&mut World, usize) -> bool;
+    let (call, answer, watch): (Step, Step, Step) =
+        (World::step, World::answer, World::deliver_watch);
+    for order in [
+        [call, answer, watch],
+        [watch, call, answer],
+        [call, watch, answer],
+    ] {
+        for (steps, is_eager) in (0..40).flat_map(|steps| [(steps, true), (steps, false)]) {
+            let mut world = World::new();
+            world.join("hk-relay-1", 1, 0);
+            world.join("hk-edge-1", 1, 0);
+            let claim = world.claim("hk-edge-1", CLASS, "ann").unwrap();
+            let lease = world.state().nodes[&node("hk-edge-1")].lease;
+            world.engine.revoke(lease).unwrap();
+            let leader = world.elect();
+            world.settle();
+            let mut back = join("hk-edge-1", 1, lease);
+            back.streams = vec![HeldStream {
+                room: room("class"),
+                stream: stream("teacher"),
+                generation: claim.generation,
+                hls_base: claim.hls_base,
+                identity: "ann".into(),
+            }];
+            world.join_with(leader, back);
+            // Unless it is eager, a step waits until the earlier ones have nothing left to do.
+            let mut turns = order.iter().cycle();
+            let mut next = |world: &mut World| match is_eager {
+                true => turns.by_ref().take(3).any(|step| step(world, leader)),
+                false => order.iter().any(|step| step(world, leader)),
+            };
+            (0..steps).for_each(|_| _ = next(&mut world));
+            let release = Input::Release {
+                session: world.controllers[leader].state.nodes[&node("hk-edge-1")].lease,
+                room: room("class"),
+                stream: stream("teacher"),
+                generation: claim.generation,
+            };
+            world.input(leader, release);
+            while next(&mut world) {}
+            let rooms = &world.controllers[leader].state.rooms;
+            let published = rooms.published(&room("class"), &stream("teacher"));
+            assert!(published.is_none(), "released after {steps} steps");
+            let key = "tenants/default/rooms/class/streams/teacher".to_owned();
+            assert!(!world.keys().contains(&key), "released after {steps} steps");
+        }
+    }
+}
+
 /// The states of rooms that were sent on a connection, in order.
 fn rooms_sent(world: &World, index: usize, conn: Conn) -> Vec<control::RoomState> {
     let pushed = world.controllers[index].pushed[&conn].iter();
