@@ -230,7 +230,7 @@ impl Random {
     }
 }
 
-/// The sources of the seeds `0..64` and [`RARE`], or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
+/// The sources of the seeds `0..64` and `RARE`, or of `LONGSPAN_TEST_SOURCES`. The last seed that is printed is the one that failed.
 pub fn sources(audio: AudioCodec) -> impl Iterator<Item = Source> {
     let seeds = match std::env::var("LONGSPAN_TEST_SOURCES") {
         Ok(seeds) => {
