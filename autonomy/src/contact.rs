@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longspan_proto::time::Time;
+use longspan_proto::{control::StoreState, time::Time};
 
 /// A shorter loss is a session that moves to another connection.
 const ABSENT_AFTER: Duration = Duration::from_secs(1);
@@ -22,6 +22,8 @@ pub(super) struct Contact {
     pub is_confirmed: bool,
     /// The store has lost changes, and only the leader knows which rooms that concerns.
     pub is_store_doubtful: bool,
+    /// Since when the leader cannot reach the store. It then lists no new streams, as if there were no leader.
+    store_lost: Option<Time>,
     /// When `has_session` changed.
     since: Time,
     steady_from: Time,
@@ -38,11 +40,20 @@ impl Contact {
     }
 
     pub fn set_session(&mut self, now: Time, has_session: bool) {
-        if self.is_lost_for(now, WIDE_AFTER) {
-            self.steady_from = now + STEADY_AFTER;
-        }
+        self.extend_outage(now);
         self.round_trip.take_if(|_| !has_session);
         (self.has_session, self.is_confirmed, self.since) = (has_session, false, now);
+    }
+
+    /// Returns whether the store has failed or returned.
+    pub fn set_store(&mut self, now: Time, store: StoreState) -> bool {
+        self.is_store_doubtful = store.is_unaccepted;
+        let has_changed = store.is_unavailable != self.store_lost.is_some();
+        if has_changed {
+            self.extend_outage(now);
+            self.store_lost = store.is_unavailable.then_some(now);
+        }
+        has_changed
     }
 
     pub fn measured(&mut self, round_trip: Duration) {
@@ -68,12 +79,12 @@ impl Contact {
 
     /// Edges in other countries are found through registries too.
     pub fn is_wide(&self, now: Time) -> bool {
-        self.is_lost_for(now, WIDE_AFTER) || now < self.steady_from
+        self.is_outage(now) || now < self.steady_from
     }
 
     /// What the controller has sent is up to date.
     pub fn is_steady(&self, now: Time) -> bool {
-        !self.is_absent(now) && self.steady_from <= now
+        !self.is_absent(now) && !self.is_wide(now)
     }
 
     /// When one of these changes next.
@@ -81,9 +92,22 @@ impl Contact {
         let losses = [ABSENT_AFTER, WIDE_AFTER, CUT_OFF_AFTER].map(|after| self.since + after);
         let losses = losses.into_iter().filter(|_| !self.has_session);
         losses
+            .chain(self.store_lost.map(|since| since + WIDE_AFTER))
             .chain([self.steady_from])
             .filter(|at| *at > now)
             .min()
+    }
+
+    /// The leader or its store has been away for longer than an election takes.
+    fn is_outage(&self, now: Time) -> bool {
+        let is_store_away = (self.store_lost).is_some_and(|since| since + WIDE_AFTER <= now);
+        is_store_away || self.is_lost_for(now, WIDE_AFTER)
+    }
+
+    fn extend_outage(&mut self, now: Time) {
+        if self.is_outage(now) {
+            self.steady_from = now + STEADY_AFTER;
+        }
     }
 
     fn is_lost_for(&self, now: Time, time: Duration) -> bool {

@@ -61,8 +61,8 @@ pub enum Input {
     Session(bool),
     /// The leader has answered a ping after this time.
     RoundTrip(Duration),
-    /// Whether the store has lost changes, and no operator has accepted that.
-    StoreDoubtful(bool),
+    /// What the leader says of its store.
+    Store(control::StoreState),
     /// From the leader.
     Snapshot(control::Snapshot),
     /// The directory, and the relays that an edge is attached to.

@@ -97,7 +97,11 @@ impl Autonomy {
                 self.contact_due = Some(now.time);
             }
             Input::RoundTrip(took) => cx.contact.measured(took),
-            Input::StoreDoubtful(is_doubtful) => cx.contact.is_store_doubtful = is_doubtful,
+            Input::Store(store) => {
+                if cx.contact.set_store(now.time, store) {
+                    self.contact_due = Some(now.time);
+                }
+            }
             Input::Snapshot(change) => {
                 let before = cx.knowledge();
                 if let Some(keys) = cx.snapshot.handle(now.time, change) {

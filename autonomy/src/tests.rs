@@ -614,7 +614,11 @@ fn a_recording_stays_stopped_when_its_stop_is_dropped_before_its_start() {
 fn only_running_classes_go_on_while_a_lost_store_is_restored() {
     let mut country = Country::with_leader(1);
     let _student = country.watch(A, "t/math");
-    country.input(A, Input::StoreDoubtful(true));
+    let store = control::StoreState {
+        is_unaccepted: true,
+        ..Default::default()
+    };
+    country.input(A, Input::Store(store));
     country.nodes[A].1.update(RoomState {
         tenant: "t".into(),
         room: "math".into(),

@@ -77,8 +77,7 @@ impl World {
                 let leader =
                     &self.control_plane.controllers[link.controller.expect("it is connected")];
                 let round_trip = leader.one_way[node] * 2;
-                let is_doubtful = welcome.store.is_some_and(|store| store.is_unaccepted);
-                self.hub_input(node, Input::StoreDoubtful(is_doubtful));
+                self.hub_input(node, Input::Store(welcome.store.unwrap_or_default()));
                 self.hub_input(node, Input::Session(true));
                 self.hub_input(node, Input::RoundTrip(round_trip));
                 self.with_session(node, |session, _| session.handle_welcome(now, &welcome));
@@ -180,9 +179,7 @@ impl World {
                     to_node::Message::Snapshot(change) => {
                         self.hub_input(node, Input::Snapshot(change))
                     }
-                    to_node::Message::Store(store) => {
-                        self.hub_input(node, Input::StoreDoubtful(store.is_unaccepted))
-                    }
+                    to_node::Message::Store(store) => self.hub_input(node, Input::Store(store)),
                     to_node::Message::Groups(groups) => self.receive_groups(node, groups),
                     to_node::Message::Moves(moves) => self.nodes[node].log.moves = moves.moves,
                     to_node::Message::Policies(policies) => self.receive_policies(node, policies),

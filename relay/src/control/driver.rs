@@ -148,9 +148,8 @@ async fn run(
         id: welcome.session,
         connection: welcome.connection,
     }));
-    shared.autonomy.handle(Input::StoreDoubtful(
-        welcome.store.is_some_and(|store| store.is_unaccepted),
-    ));
+    let store = welcome.store.unwrap_or_default();
+    shared.autonomy.handle(Input::Store(store));
     shared.autonomy.handle(Input::Session(true));
 
     let (mut reports, mut peers) = (shared.reports.subscribe(), shared.peers.changes());
@@ -282,9 +281,7 @@ fn apply(
             shared.set_room(room);
         }
         to_node::Message::Snapshot(change) => shared.autonomy.handle(Input::Snapshot(change)),
-        to_node::Message::Store(store) => shared
-            .autonomy
-            .handle(Input::StoreDoubtful(store.is_unaccepted)),
+        to_node::Message::Store(store) => shared.autonomy.handle(Input::Store(store)),
         to_node::Message::Ticket(ticket) => shared.rooms.give(ticket),
         to_node::Message::Groups(groups) => shared.set_groups(groups),
         to_node::Message::Tenancy(tenancy) => shared.pools.set_tenancy(tenancy),

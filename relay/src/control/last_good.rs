@@ -142,6 +142,7 @@ mod tests {
             election: 2,
             audit: 3,
             is_unaccepted: true,
+            is_unavailable: false,
         };
         assert_eq!(store, Some(expected));
         let part = control::SealedPart {

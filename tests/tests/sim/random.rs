@@ -144,11 +144,11 @@ fn bans_hold_and_complete_attendance_is_true() {
 }
 
 /// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372) or
-/// before an edge dies (893), a stream abroad that outlasts a later one (306) or only seems to (258), and an edge that is
-/// listed before its relays (274).
+/// before an edge dies (893), a stream abroad that outlasts a later one (306) or only seems to (258), an edge that is
+/// listed before its relays (274), and a viewer abroad whose leader has no store (904).
 #[test]
 fn classes_continue_through_rare_orders_of_faults() {
-    for seed in share([161, 166, 258, 274, 281, 286, 306, 372, 893]) {
+    for seed in share([161, 166, 258, 274, 281, 286, 306, 372, 893, 904]) {
         one(seed, Size::School);
     }
 }

@@ -253,6 +253,7 @@ impl Store {
             election: self.election,
             audit: self.loss.audit,
             is_unaccepted: self.loss.unaccepted().is_some(),
+            is_unavailable: self.lost_since().is_some(),
         }
     }
 

@@ -247,6 +247,7 @@ impl StoreMut<'_> {
         if std::mem::replace(&mut self.store.is_up, false) {
             self.store.lost_at = self.cx.now.time;
             self.cx.event(Event::StoreLost);
+            self.push_store_state();
         }
     }
 
