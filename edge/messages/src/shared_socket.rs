@@ -69,6 +69,12 @@ impl OwnedSocket {
 }
 
 impl SharedSocket {
+    /// Makes the connection end with a reset, which the peer cannot take for the end of the data.
+    pub fn abort(&self) {
+        // It fails only if the connection has ended already.
+        let _ = self.tcp.set_zero_linger();
+    }
+
     fn write_state(&self) -> MutexGuard<'_, WriteState> {
         self.write_state.lock()
     }

@@ -70,13 +70,18 @@ pub(crate) async fn serve(shared: Arc<Shared>, mut accepted: Accepted, router: R
     match socket {
         Either::Left(tcp) => {
             let owned = OwnedSocket::new(tcp);
-            let service = service(router, peer, slot, Some(owned.shared().clone()));
+            let socket = owned.shared().clone();
+            let service = service(router, peer, slot, Some(socket.clone()));
             let (timer, io) = KeepAlive::new(WriteTimeout::new(owned, stall), keep_alive);
             let connection = http1(&shared, timer)
                 .serve_connection(TokioIo::new(io), service)
                 .with_upgrades();
             let end = http1::UpgradeableConnection::graceful_shutdown;
-            Box::pin(run(&shared, peer, connection, end, pending(), pending())).await;
+            let failure = Box::pin(run(&shared, peer, connection, end, pending(), pending())).await;
+            // ffmpeg takes a response that is closed between two chunks for complete.
+            if failure.is_some_and(|error| error.is_user()) {
+                socket.abort();
+            }
         }
         Either::Right(mut tls) => {
             let is_http2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
@@ -178,7 +183,7 @@ fn http2(shared: &Shared) -> http2::Builder<Tasks> {
 }
 
 /// Drives a connection. `end` makes it finish what was asked, and take nothing new; after `retired` it has no time
-/// limit for that.
+/// limit for that. Returns the error that it has failed with.
 async fn run<C: Future<Output = hyper::Result<()>>>(
     shared: &Shared,
     peer: SocketAddr,
@@ -186,7 +191,7 @@ async fn run<C: Future<Output = hyper::Result<()>>>(
     end: impl Fn(Pin<&mut C>),
     idle: impl Future<Output = ()>,
     retired: impl Future<Output = ()>,
-) {
+) -> Option<hyper::Error> {
     let mut connection = pin!(connection);
     let served = async {
         tokio::select! {
@@ -205,16 +210,11 @@ async fn run<C: Future<Output = hyper::Result<()>>>(
         Some(result) => result,
         None => {
             end(connection.as_mut());
-            match timeout(SHUTDOWN_TIMEOUT, connection).await {
-                Ok(result) => result,
-                Err(_) => return,
-            }
+            timeout(SHUTDOWN_TIMEOUT, connection).await.ok()?
         }
     };
-    if let Err(error) = result {
-        // Clients often leave by just closing the connection.
-        tracing::debug!(%peer, %error, "HTTP connection failed");
-    }
+    // Clients often leave by just closing the connection.
+    (result.err()).inspect(|error| tracing::debug!(%peer, %error, "HTTP connection failed"))
 }
 
 /// Runs the requests of HTTP/2 connections, and counts them among the edge's tasks.

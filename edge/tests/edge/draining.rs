@@ -99,11 +99,12 @@ async fn members_are_closed_at_the_deadline_and_the_edge_runs_on() {
     assert_eq!(back.answer().await["t"], "ack");
 }
 
-/// The response ends without its last chunk.
+/// The response ends without its last chunk, and with a reset.
 async fn assert_aborted(mut viewer: impl AsyncReadExt + Unpin) {
     let mut rest = Vec::new();
     let ended = timeout(CLOSE_DEADLINE, viewer.read_to_end(&mut rest)).await;
-    ended.expect("the viewer is ended").unwrap();
+    let error = ended.expect("the viewer is ended").unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
     assert!(!rest.ends_with(b"\r\n0\r\n\r\n"), "it looks complete");
 }
 
