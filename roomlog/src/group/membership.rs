@@ -26,6 +26,8 @@ pub(super) struct Membership {
     desired: Option<Vec<MemberId>>,
     /// Ticks since a snapshot was sent to each member that lacks one.
     snapshots_sent: BTreeMap<u64, u32>,
+    /// The old voters of the last joint membership, and the index of the first entry that was appended after its end.
+    left: (Vec<u64>, u64),
 }
 
 impl Membership {
@@ -41,6 +43,8 @@ impl Membership {
 enum Step {
     Change(Vec<ConfChangeSingle>),
     TransferLeadership(MemberId),
+    /// An empty entry, with which the followers store that the joint membership has ended.
+    Confirm,
 }
 
 impl RaftMember {
@@ -59,7 +63,26 @@ impl RaftMember {
             match step {
                 Step::Change(changes) => self.propose_change(changes),
                 Step::TransferLeadership(to) => self.node.transfer_leader(to.0),
+                // If Raft refuses it, the next tick proposes it again.
+                Step::Confirm => drop(self.node.propose(Vec::new(), Vec::new())),
             }
+        }
+    }
+
+    /// The old voters while voters change.
+    ///
+    /// A follower needs their majority until it learns that the end of the joint membership is committed, so the group could
+    /// not elect a leader if this one's disk were lost. For the leader they therefore count until a later entry is committed.
+    pub(super) fn outgoing_voters(&self) -> &[u64] {
+        let (joint, (left, later)) = (
+            &self.node.store().conf().voters_outgoing,
+            &self.membership.left,
+        );
+        let is_unconfirmed = self.is_leader() && self.node.raft.raft_log.committed < *later;
+        if joint.is_empty() && is_unconfirmed {
+            left
+        } else {
+            joint
         }
     }
 
@@ -86,9 +109,13 @@ impl RaftMember {
     }
 
     fn next_step(&self) -> Option<Step> {
-        if self.is_changing_voters() {
+        if !self.node.store().conf().voters_outgoing.is_empty() {
             // Raft leaves a joint membership by itself, unless the leader changed on the way into it.
             return Some(Step::Change(Vec::new()));
+        }
+        if self.is_changing_voters() {
+            let is_appended = self.membership.left.1 <= self.node.raft.raft_log.last_index();
+            return (!is_appended).then_some(Step::Confirm);
         }
         let desired = self.membership.desired.as_ref()?;
         let (voters, learners) = self.members();
@@ -190,6 +217,10 @@ impl RaftMember {
                 return self.halt(format!("cannot decode membership change {index}: {error}"));
             }
         };
+        if change.leave_joint() {
+            let old = self.node.store().conf().voters_outgoing.clone();
+            self.membership.left = (old, self.node.raft.raft_log.last_index() + 1);
+        }
         match self.node.apply_conf_change(&change) {
             Ok(conf) => self.node.mut_store().set_conf(conf),
             Err(error) => {

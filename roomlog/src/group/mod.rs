@@ -204,15 +204,15 @@ impl RaftMember {
 
     /// All voters in ascending order. During a change of voters these are the old and the new ones.
     pub fn joint_voters(&self) -> Vec<MemberId> {
-        let conf = self.node.store().conf();
-        let ids = conf.voters.iter().chain(&conf.voters_outgoing);
+        let voters = self.node.store().conf().voters.iter();
+        let ids = voters.chain(self.outgoing_voters());
         let voters: BTreeSet<MemberId> = ids.copied().map(MemberId).collect();
         voters.into_iter().collect()
     }
 
     /// Whether a change of voters is in progress, which needs majorities of the old and of the new ones.
     pub fn is_changing_voters(&self) -> bool {
-        !self.node.store().conf().voters_outgoing.is_empty()
+        !self.outgoing_voters().is_empty()
     }
 
     /// The index of the last applied entry.

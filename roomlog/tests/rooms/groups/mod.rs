@@ -103,13 +103,7 @@ impl World<Groups> {
             let group = self.hosts[leader].group.as_ref();
             group.is_some_and(|group| self.is_whole(group))
         });
-        // A follower that has not learnt of the last change's end still needs a majority of the old voters, so a further lost disk
-        // would be the second of three (docs/decisions/room-log-raft.md).
-        let is_joint = self.wanted.iter().any(|member| {
-            let group = self.hosts[self.host_of(GROUP, *member)].group.as_ref();
-            group.is_some_and(|group| group.is_changing_voters())
-        });
-        if !settled || is_joint || self.hosts.len() >= MOST {
+        if !settled || self.hosts.len() >= MOST {
             return Ok(());
         }
         let gone = self.rng.random_range(0..self.wanted.len());
