@@ -63,8 +63,9 @@ impl Quality {
             );
             is_read
         });
-        self.deliveries.lock().add(feeds.values());
         let mut rows = sessions.take_rows(at_ms, &mut feeds, full_addresses);
+        let of_rooms = feeds.iter().map(|((room, _), feed)| (room, feed));
+        self.deliveries.lock().add(of_rooms);
         let feeds = feeds
             .into_iter()
             .map(|((room, _), it)| (room, Body::Feed(it)));
