@@ -59,6 +59,8 @@ pub(super) struct Answer {
 struct Verdict {
     revision: Option<u64>,
     refusal: String,
+    /// A relay abroad has refused the room. One at home may hold its settings, even in an older snapshot.
+    is_foreign_refusal: bool,
     /// `None`: the relay has a controller.
     valid_until: Option<Time>,
 }
@@ -109,6 +111,7 @@ impl Room {
         let answers = near
             .iter()
             .filter_map(|registry| self.registries.get(registry)?.as_ref());
+        let is_domestic = near.iter().all(|registry| cx.is_domestic(registry));
         let revision = |answer: &Answer| {
             answer
                 .room
@@ -120,10 +123,9 @@ impl Room {
             .clone()
             .max_by_key(|answer| (revision(answer), answer.room.valid_ms.unwrap_or(u64::MAX)));
         if let Some(answer) = newest.filter(|_| is_overdue || answers.count() == near.len())
-            && self
-                .verdict
-                .as_ref()
-                .is_none_or(|known| known.revision <= revision(answer))
+            && self.verdict.as_ref().is_none_or(|known| {
+                known.revision <= revision(answer) || (known.is_foreign_refusal && is_domestic)
+            })
         {
             if answer.room.refusal.is_empty() {
                 self.settings.clone_from(&answer.room.settings);
@@ -131,6 +133,7 @@ impl Room {
             self.verdict = Some(Verdict {
                 revision: revision(answer),
                 refusal: answer.room.refusal.clone(),
+                is_foreign_refusal: !is_domestic && !answer.room.refusal.is_empty(),
                 valid_until: answer
                     .room
                     .valid_ms
@@ -175,16 +178,22 @@ impl Room {
         }
         for (edge, (before, until)) in std::mem::take(&mut self.edges) {
             let until = until.unwrap_or(now + LINGER);
+            let is_domestic = edge.parse().is_ok_and(|edge| cx.is_domestic(&edge));
+            // An edge abroad changes its registries when a border opens, while the controller still lists an older stream.
+            let is_unlisted = |it: &RegisteredStream| {
+                let mut listed = sent.iter().flat_map(|sent| &sent.streams);
+                let is_newer =
+                    listed.any(|old| old.stream == it.stream && old.generation < it.generation);
+                !it.is_settled || (is_newer && !is_domestic)
+            };
             let remaining = match edges.get(&edge) {
                 Some((present, _)) => &present.streams[..],
                 // Nobody else knows yet of a stream that the controller does not list.
-                None if now < until
-                    && (!is_steady || before.streams.iter().any(|it| !it.is_settled)) =>
-                {
+                None if now < until && (!is_steady || before.streams.iter().any(is_unlisted)) => {
                     edges.insert(edge, (before, Some(until)));
                     continue;
                 }
-                None if has_answers && edge.parse().is_ok_and(|edge| cx.is_domestic(&edge)) => &[],
+                None if has_answers && is_domestic => &[],
                 None => continue,
             };
             let remains = |it: &RegisteredStream| {
