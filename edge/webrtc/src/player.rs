@@ -23,6 +23,10 @@ use crate::{
 /// The time between two frames that are sent late, when a viewer joins between two key frames. It sees them at once.
 const CATCH_UP_STEP: u64 = 1_000;
 
+/// A viewer's first frame that is older than the first of these is sent as if it had the second age. A browser takes the age of
+/// its first frame for the network's delay, and would hold the live ones back by that much.
+const FIRST_AGE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(50));
+
 /// The packets of a frame with at most so many bytes leave together, with one system call. Those of larger ones, such as
 /// key frames, are spread over time, so that they fit the queues on the way.
 const SMALL: usize = 16_000;
@@ -293,7 +297,7 @@ impl Player {
             if frame.key && !self.view.is_screen && pacer.delay(now) > Some(STALE) {
                 pacer.discard(line.mid);
             }
-            let Some(next) = self.advance(frame, pacer.delay(now)) else {
+            let Some(next) = self.advance(frame, pacer.delay(now), now) else {
                 // Retransmissions of that layer would delay the next one.
                 if self.has_left_layer() || self.layers().wanted == PAUSED {
                     pacer.discard(line.mid);
@@ -312,7 +316,8 @@ impl Player {
             }
             stream.set_unpaced(pacer.is_active() || frame.size() <= SMALL);
         }
-        let offset = *(self.offset).get_or_insert(sequences.time(frame.at) - time as i64);
+        let at = frame.at + Duration::from_micros(time - frame.time);
+        let offset = *(self.offset).get_or_insert(sequences.time(at) - time as i64);
         let units = i128::from(time as i64 + offset) * i128::from(rate.get()) / 1_000_000;
         let units = units as u32;
         for (count, payload) in (1..).zip(payloads) {
@@ -322,7 +327,7 @@ impl Player {
                 .and_then(|red| Some((red, self.audio.wrap(own, number, units, payload)?.into())));
             let (pt, payload) = red.unwrap_or_else(|| (own, payload.clone()));
             let size = payload.len();
-            let packet = RtpWrite::new(pt, number, units, frame.at, payload);
+            let packet = RtpWrite::new(pt, number, units, at, payload);
             let is_last = count == payloads.len() && size > 0;
             // str0m pads with packets that it can resend, and would never finish with empty ones.
             let packet = packet
@@ -365,7 +370,7 @@ impl Player {
 
     /// The time with which to send a video frame, if it is to be sent. `queued`: how long unsent packets
     /// wait.
-    fn advance(&mut self, frame: &RtcFrame, queued: Option<Duration>) -> Option<u64> {
+    fn advance(&mut self, frame: &RtcFrame, queued: Option<Duration>, now: Instant) -> Option<u64> {
         let wanted = self.layers().wanted.max(self.ladder.largest);
         let max_queued = if self.view.is_screen {
             MAX_QUEUED_SCREEN
@@ -390,9 +395,13 @@ impl Player {
             self.needs_key_frame |= self.has_left_layer() && !self.view.is_screen;
             return None;
         };
-        // The clocks of two layers may differ a little.
-        let last = self.position.map_or(0, |position| position.time);
-        let time = frame.time.max(last + 1);
+        let age = now.saturating_duration_since(frame.at);
+        let time = match self.position {
+            // The clocks of two layers may differ a little, and cached frames follow the first one.
+            Some(last) => frame.time.max(last.time + CATCH_UP_STEP),
+            None if age > FIRST_AGE.0 => frame.time + (age - FIRST_AGE.1).as_micros() as u64,
+            None => frame.time,
+        };
         self.position = Some(Position { time, ..after });
         self.needs_key_frame = false;
         (!frame.is_discardable || !self.skips_discardable).then_some(time)
@@ -408,5 +417,39 @@ impl Player {
             self.needs_key_frame = !self.view.is_screen;
             dropped("undecodable", 1);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cached_video_from_before_a_pause_does_not_delay_the_live_one() {
+        let (began, mut player) = (
+            Instant::now(),
+            Player::new(Lines::default(), View::default()),
+        );
+        let at = |ms| began + Duration::from_millis(ms);
+        let frames = [(0, 0, 5_000), (1, 100, 5_000), (2, 5_100, 5_100)];
+        let times = frames.map(|(number, ms, now_ms)| {
+            let frame = RtcFrame {
+                number,
+                kind: Kind::Video,
+                is_vp8: true,
+                layer: 0,
+                generation: 1,
+                key: number == 0,
+                is_discardable: false,
+                is_repeated: false,
+                time: 1_000 * ms,
+                at: at(ms),
+                arrived: at(now_ms),
+                payloads: Vec::new(),
+                ladder: Ladder::default(),
+            };
+            player.advance(&frame, None, at(now_ms))
+        });
+        assert_eq!(times, [4_950_000, 4_951_000, 5_100_000].map(Some));
     }
 }
