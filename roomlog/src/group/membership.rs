@@ -135,7 +135,8 @@ impl RaftMember {
             (None, Some(surplus)) if learners.is_empty() && self.can_remove(surplus) => Vec::new(),
             _ => return None,
         };
-        if let Some(surplus) = surplus {
+        // The only voter has no successor until the learner votes too.
+        if let Some(surplus) = surplus.filter(|_| voters.len() > 1) {
             if surplus == self.config.id {
                 return self.successor(desired).map(Step::TransferLeadership);
             }

@@ -322,6 +322,22 @@ fn a_leader_transfers_leadership_before_it_is_removed() {
 }
 
 #[test]
+fn the_only_voter_is_replaced() {
+    let mut cluster = Cluster::new(Compaction::default());
+    let leader = MemberId(cluster.elect() as u64 + 1);
+    cluster.join(StoredLog::default(), Compaction::default());
+    for desired in [leader, MemberId(4)] {
+        for group in &mut cluster.members {
+            group.handle(cluster.now, Input::SetMembers(vec![desired]));
+        }
+        cluster.until("the change", |cluster| {
+            let leads = cluster.leader().map(|at| &cluster.members[at]);
+            leads.is_some_and(|group| group.joint_voters() == [desired])
+        });
+    }
+}
+
+#[test]
 fn no_voter_is_removed_without_a_successor_while_another_is_away() {
     let mut cluster = Cluster::new(Compaction::default());
     let leader = cluster.elect();
