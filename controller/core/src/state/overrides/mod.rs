@@ -182,6 +182,13 @@ impl Overrides {
                 }
                 (Target::Pin(from, to), OverrideKind::Pin { nodes }) => {
                     all.pins.insert((from.clone(), to.clone()), nodes.clone());
+                    // A relay has one upstream for each track, and would otherwise keep the one of its own path.
+                    for (at, relay) in nodes.iter().enumerate().filter(|(_, it)| *it != to) {
+                        let rest = || nodes[at + 1..].to_vec();
+                        all.pins
+                            .entry((relay.clone(), to.clone()))
+                            .or_insert_with(rest);
+                    }
                 }
                 _ => {}
             }
