@@ -11,6 +11,8 @@ use axum::{
 };
 use longspan_clock::unix_time;
 use longspan_command::{Failure, Outcome, Role};
+use longspan_proto::control::{answer::Reply, query::Request};
+use longspan_relay::node::Handle;
 use longspan_task::essential;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use serde_json::{Value, json};
@@ -84,6 +86,17 @@ impl Admin {
     /// URL of the listener.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
+    }
+
+    /// Sends the metrics whenever the leader asks, for a Prometheus that cannot reach the listener.
+    pub fn answer(&self, node: &Handle) -> impl Future<Output = ()> + use<> {
+        let mut queries = node.queries_for(|request| matches!(request, Request::Metrics(_)));
+        let metrics = self.metrics.clone();
+        async move {
+            while let Some(query) = queries.recv().await {
+                query.responder.reply(Reply::Metrics(metrics.render()));
+            }
+        }
     }
 
     /// Serves until `shutdown`.

@@ -1,5 +1,6 @@
 //! Prints responses as JSON or as tables, and parses values of options.
 
+pub use longspan_api::text::{counted, with_net};
 use std::{
     borrow::Borrow,
     fmt::Display,
@@ -195,23 +196,9 @@ pub fn join_path_over(nodes: &[impl Borrow<str>], nets: &HopNets) -> String {
     first.borrow().to_owned() + &hops.collect::<String>()
 }
 
-/// A name, followed by the network unless that is `internet`.
-pub fn with_net(name: &str, net: &str) -> String {
-    match net {
-        "internet" => name.to_owned(),
-        net => format!("{name} ({net})"),
-    }
-}
-
 /// Formats a ratio as a percentage, without the sign.
 pub fn percent(ratio: f64) -> String {
     format!("{:.1}", ratio * 100.0)
-}
-
-/// Formats a count with a regular noun: "1 viewer", "2 viewers".
-pub fn counted(count: impl Display, noun: &str) -> String {
-    let count = count.to_string();
-    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
 /// Formats a Unix time in ms as UTC (RFC 3339).

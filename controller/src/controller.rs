@@ -274,14 +274,17 @@ impl Controller {
             spawn_until(&shutdown, "certificate metrics", show);
         }
         let joining = grpc::enrolment::Service::new(self.handle.clone(), self.enrolment.clone());
-        let api = http::router(App::new(
+        let app = App::new(
             (self.config.id, self.handle.clone()),
             forwarder,
             &admin_token,
             (self.http_url, &self.grpc_url),
             self.enrolment,
             shutdown.clone(),
-        ));
+        );
+        let checks = http::problems::keep_checking(app.clone());
+        spawn_until(&shutdown, "checks for problems", checks);
+        let api = http::router(app);
         let services = (
             grpc::Service::new(self.handle, api.clone(), limits),
             joining,

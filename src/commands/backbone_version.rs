@@ -1,7 +1,7 @@
 //! `longspan version`
 
 use clap::{Args, Subcommand};
-use longspan_api::{BackboneVersion, OlderNode, VersionHold, VersionRequest};
+use longspan_api::{BackboneVersion, VersionHold, VersionRequest};
 use longspan_command::{Context, Failure, Outcome, failure::Kind, fields, output, table};
 
 use super::{changes::Audit, overrides::Reason, printable::escaped};
@@ -93,31 +93,14 @@ fn rise(backbone: &BackboneVersion) -> Option<String> {
 }
 
 /// The remedy for a key that holds the version back.
-pub fn bind_key(id: &str) -> String {
+fn bind_key(id: &str) -> String {
     let id = escaped(id);
     format!("run longspan key bind {id} --tenant TENANT, or longspan key bind {id} --all-tenants")
 }
 
 /// Who holds the version, and why.
-pub fn held_by(hold: &VersionHold) -> String {
+fn held_by(hold: &VersionHold) -> String {
     let since = output::utc_time(hold.since_ms);
     let (owner, reason) = (escaped(&hold.owner), escaped(&hold.reason));
     format!("held by {owner} since {since} ({reason})")
-}
-
-/// What an older node or controller means for the backbone.
-pub fn consequence(backbone: &BackboneVersion, node: &OlderNode) -> String {
-    let (release, version) = (&node.release, &backbone.version);
-    match is_refused(backbone, node) {
-        true => format!("runs {release}, but the backbone needs {version} or newer; upgrade it"),
-        false => {
-            format!("runs {release} and holds the backbone at {version}; upgrade or remove it")
-        }
-    }
-}
-
-/// Whether its release is older than the backbone's version.
-pub fn is_refused(backbone: &BackboneVersion, node: &OlderNode) -> bool {
-    let version = backbone.version.parse::<longspan_proto::version::Version>();
-    version.is_ok_and(|version| !version.is_reached_by(&node.release))
 }

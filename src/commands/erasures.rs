@@ -109,7 +109,7 @@ pub async fn request(context: &Context, path: &str, body: &impl Serialize, done:
         let warning = format!(
             "erasure {} waits for {}; follow it with longspan erasure ls",
             erasure.id,
-            waits_for(&erasure)
+            erasure.waits_for()
         );
         eprintln!("longspan: warning: {}", escaped(&warning));
     }
@@ -149,19 +149,6 @@ fn state(erasure: &Erasure) -> &'static str {
     erasure.completed_ms.map_or("pending", |_| "complete")
 }
 
-/// The first places that have not applied a pending erasure.
-pub fn waits_for(erasure: &Erasure) -> String {
-    const SHOWN: usize = 3;
-    let places = erasure.pending.iter().take(SHOWN);
-    let places = places.map(|pending| format!("{} ({})", pending.place, pending.reason));
-    let places = output::join(places, ", ");
-    match erasure.pending.len() {
-        0 => "its first attempt".to_owned(),
-        1..=SHOWN => places,
-        all => format!("{places} and {} more", all - SHOWN),
-    }
-}
-
 fn list(erasures: Vec<Erasure>) -> String {
     table! {
         erasure in &erasures;
@@ -171,6 +158,6 @@ fn list(erasures: Vec<Erasure>) -> String {
         "ROOM" => erasure.room,
         "BEFORE" => output::utc_time(erasure.before_ms),
         "STATE" => state(erasure),
-        "WAITS FOR" => erasure.completed_ms.is_none().then(|| waits_for(erasure)),
+        "WAITS FOR" => erasure.completed_ms.is_none().then(|| erasure.waits_for()),
     }
 }

@@ -34,8 +34,10 @@ mod overrides;
 mod pages;
 mod participants;
 mod printable;
+pub mod problems;
 mod recordings;
 mod recovery;
+mod report;
 mod restreams;
 mod room_control;
 mod room_events;
@@ -95,6 +97,7 @@ enum Verb {
     /// Run an edge
     Edge(role::Options),
     Status(status::Options),
+    Report(report::Options),
     Version(backbone_version::Options),
     Capacity(capacity::Options),
     Events(events::Events),
@@ -254,6 +257,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Edge(options) => return role::run(Role::Edge, &options),
         Verb::Capacity(options) => Box::pin(capacity::run(options, context)),
         Verb::Status(options) => Box::pin(status::run(options, context)),
+        Verb::Report(options) => Box::pin(report::run(options, context)),
         Verb::Version(options) => Box::pin(backbone_version::run(options, context)),
         Verb::Events(options) => Box::pin(events::run(options, context)),
         Verb::Tariff(verb) => Box::pin(tariffs::run(verb, context)),

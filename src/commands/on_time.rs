@@ -5,9 +5,6 @@ use std::fmt;
 use longspan_api::{Node, Playtimes};
 use serde::Serialize;
 
-/// Lower shares of audio and of video need attention. The alert `LongspanDeliveryLate` has the same.
-const LOW: [f64; 2] = [0.99, 0.95];
-
 /// From 0 to 1; null if none was due.
 #[derive(Debug, PartialEq, Serialize)]
 pub struct OnTime {
@@ -34,11 +31,6 @@ impl OnTime {
         let video = share(|times| [times.video_on_time_ms, times.video_ms]);
         audio.or(video).map(|_| OnTime { audio, video })
     }
-
-    pub fn is_low(&self) -> bool {
-        let mut shares = [self.audio, self.video].into_iter().zip(LOW);
-        shares.any(|(share, low)| share.is_some_and(|share| share < low))
-    }
 }
 
 impl fmt::Display for OnTime {
@@ -64,13 +56,10 @@ mod tests {
             ..Playtimes::default()
         };
         assert_eq!(OnTime::sum(&[audio(0, 0)]), None);
-        for (late_ms, text, is_low) in [
-            (1, "99.9 % of audio", false),
-            (1_001, "98.9 % of audio", true),
-        ] {
+        for (late_ms, text) in [(1, "99.9 % of audio"), (1_001, "98.9 % of audio")] {
             let share =
                 OnTime::sum(&[audio(90_000, 90_000), audio(10_000 - late_ms, 10_000)]).unwrap();
-            assert_eq!((&*share.to_string(), share.is_low()), (text, is_low));
+            assert_eq!(share.to_string(), text);
         }
     }
 }

@@ -3,7 +3,10 @@
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use longspan_api::{AcceptStoreRequest, Group, GroupRecovery, Node, Outages, RecoverGroupRequest};
+use longspan_api::{
+    AcceptStoreRequest, Group, GroupRecovery, KEPT_BY_NODE, Node, Outages, RecoverGroupRequest,
+    text::listed,
+};
 use longspan_command::{
     Context, Failure, Outcome, failure::Kind, fields, http::escape, output, table,
 };
@@ -12,14 +15,11 @@ use super::{
     nodes,
     overrides::{Intent, Reason, show_change},
     printable::escaped,
-    versions::listed,
     wait::POLL_INTERVAL,
 };
 
 /// Enough for an election, and for the new leader's grace period.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How a node's warning about a lost store begins.
-pub const KEPT_BY_NODE: &str = "keeps what the store has lost: ";
 
 #[derive(Debug, Subcommand)]
 pub enum Store {

@@ -2,12 +2,9 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use longspan_command::output::counted;
+use longspan_api::text::{counted, listed};
 use semver::Version;
 use serde::Serialize;
-
-/// Versions or names that one line lists.
-const MAX_LISTED: usize = 5;
 
 /// Those that run one version.
 #[derive(Debug, Serialize)]
@@ -64,42 +61,11 @@ impl Versions {
         });
         listed(releases)
     }
-
-    /// A warning for the controllers, and one for the nodes, that run an older version than the newest.
-    pub fn warnings(&self) -> Vec<String> {
-        let mut known = self.0.iter().filter(|release| release.number().is_some());
-        let Some(newest) = known.next() else {
-            return Vec::new();
-        };
-        let (mut controllers, mut nodes) = (Vec::new(), Vec::new());
-        for release in known.rev() {
-            controllers.extend(&release.controllers);
-            nodes.extend(&release.nodes);
-        }
-        let behind = [(controllers, "controller"), (nodes, "node")].into_iter();
-        let warnings = behind
-            .filter(|(ids, _)| !ids.is_empty())
-            .map(|(ids, kind)| {
-                let count = counted(ids.len(), kind);
-                format!("{count} behind {}; upgrade {}", newest.version, listed(ids))
-            });
-        warnings.collect()
-    }
 }
 
 impl Release {
     fn number(&self) -> Option<Version> {
         self.version.parse().ok()
-    }
-}
-
-/// The first few items, and how many more there are.
-pub fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
-    let mut items = items.into_iter().map(|item| item.to_string());
-    let first: Vec<String> = items.by_ref().take(MAX_LISTED).collect();
-    match items.count() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
     }
 }
 
@@ -119,21 +85,15 @@ mod tests {
             versions.summary(),
             "0.10.0 (1 node), 0.10.0-beta (1 node), 0.9.0 (1 controller, 1 node)"
         );
-        let expected = [
-            "1 controller behind 0.10.0; upgrade c1",
-            "2 nodes behind 0.10.0; upgrade c, a",
-        ];
-        assert_eq!(versions.warnings(), expected);
     }
 
     #[test]
-    fn an_unknown_version_is_neither_behind_nor_ahead() {
+    fn unknown_versions_are_last() {
         let versions = versions(&[("c1", "")], &[("a", "0.2.0"), ("b", "next")]);
         assert_eq!(
             versions.summary(),
             "0.2.0 (1 node), unknown (1 controller), next (1 node)"
         );
-        assert!(versions.warnings().is_empty());
     }
 
     #[test]
@@ -150,10 +110,6 @@ mod tests {
             versions
                 .summary()
                 .ends_with(" 0.2995.0 (1 node) and 2995 more")
-        );
-        assert_eq!(
-            versions.warnings(),
-            ["2999 nodes behind 0.2999.0; upgrade n0, n1, n2, n3, n4 and 2994 more"]
         );
     }
 }

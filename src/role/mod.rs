@@ -134,6 +134,13 @@ async fn serve(document: Document, options: &Options) -> Outcome {
     let address = admin.url();
     let report = essential("watchdog", service_manager::report(bound.ready.clone()));
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(report));
+    if let Some(node) = &bound.node {
+        tokio::spawn(
+            shutdown
+                .clone()
+                .run_until_cancelled_owned(admin.answer(node)),
+        );
+    }
     let admin = admin.run(bound.ready, bound.debug, admin_stop.clone());
     let admin = tokio::spawn(essential("admin listener", admin));
     tracing::info!(%role, version = env!("CARGO_PKG_VERSION"), admin = %address, "started");

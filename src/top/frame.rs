@@ -2,9 +2,11 @@
 
 use std::cmp::Reverse;
 
-use longspan_api::{Link, Node, NodeState, Role, Room};
+use longspan_api::{Link, Node, NodeState, Problem, Role, Room};
 use longspan_command::output::{self, text};
 use serde::Deserialize;
+
+use crate::commands::problems::headline;
 
 /// The order of rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -43,6 +45,8 @@ pub struct Snapshot {
     pub nodes: Vec<Node>,
     pub links: Vec<Link>,
     pub rooms: Vec<Room>,
+    #[serde(default)]
+    pub problems: Vec<Problem>,
 }
 
 /// Columns and lines of a terminal.
@@ -56,6 +60,8 @@ pub struct Size {
 const NAME: usize = 22;
 /// The line above each table, its heading, and the line for what is left out.
 const AROUND: usize = 3;
+/// The worst problems are shown above the tables.
+const PROBLEMS: usize = 3;
 
 struct Row {
     /// What is down or lost, in thousandths.
@@ -68,6 +74,13 @@ impl Snapshot {
     /// The screen. Without a size nothing is left out. A notice replaces its first line.
     pub fn draw(&self, sort: Sort, size: Option<Size>, notice: Option<&str>) -> String {
         let mut text = notice.map_or_else(|| self.summary(), str::to_owned) + "\n";
+        text.extend(
+            self.problems
+                .iter()
+                .take(PROBLEMS)
+                .map(|it| headline(it) + "\n"),
+        );
+        let above = text.lines().count();
         let tables = [
             (
                 &[
@@ -92,8 +105,8 @@ impl Snapshot {
         ];
         let lengths = [tables[0].1.len(), tables[1].1.len(), tables[2].1.len()];
         let shares = match size {
-            // The first line, and the one for the keys.
-            Some(size) => share(size.lines.saturating_sub(2 + 3 * AROUND), lengths),
+            // The last line is for the keys.
+            Some(size) => share(size.lines.saturating_sub(above + 1 + 3 * AROUND), lengths),
             None => lengths,
         };
         for ((heading, mut rows), shown) in tables.into_iter().zip(shares) {

@@ -13,11 +13,12 @@ use self::{
     frame::{Snapshot, Sort},
     terminal::Terminal,
 };
+use crate::commands::problems;
 
 /// As often as `--watch` refreshes.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Show a live view of nodes, links and rooms
+/// Show a live view of problems, nodes, links and rooms
 ///
 /// Refreshes every second; press q to quit. If the output is not a terminal, it is printed once.
 #[derive(Debug, clap::Args)]
@@ -73,5 +74,6 @@ async fn live(api: &Api, mut sort: Sort, mut snapshot: Snapshot) -> Outcome {
 async fn fetch(api: &Api) -> Outcome<Value> {
     let (nodes, links, rooms) =
         tokio::try_join!(api.get("/nodes"), api.get("/links"), api.get("/rooms"))?;
-    Ok(json!({ "nodes": nodes, "links": links, "rooms": rooms }))
+    let problems = problems::read(api, "/problems").await?;
+    Ok(json!({ "nodes": nodes, "links": links, "rooms": rooms, "problems": problems }))
 }

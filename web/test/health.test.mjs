@@ -3,7 +3,6 @@ import { test } from "node:test";
 import { load } from "./module.mjs";
 
 const { cpuPercent, knownNodes, linkLevel, linkState, pairs, sentMbps, worstOf } = await load("dashboard/health.ts");
-const { problems } = await load("dashboard/problems.ts");
 
 const node = (id, state = "up", more = {}) => ({ id, state, region: id.split("-")[0], role: "relay", override: null, down_ms: null, attached: [], ...more });
 const link = (from, to, more = {}) => ({
@@ -28,16 +27,12 @@ test("a link is judged by its state and loss, and by its round trip beside the u
   assert.deepEqual(of({ overrides: [{ kind: "cost_added" }] }), ["up", "asked"]);
 });
 
-test("a reported state takes precedence over the loss, and each net is a problem of its own", () => {
-  const nodes = knownNodes([node("a"), node("b")]);
+test("a reported state takes precedence over the loss", () => {
   const links = [
     link("a", "b", { state: "ok", loss: 0.03 }), link("a", "b", { net: "line", state: "policed", loss: 0.3 }),
     link("a", "b", { net: "mobile", state: "ok", transport: "tcp" }), link("b", "a", { net: "slow", state: "ok", overloaded: true }),
   ];
   assert.deepEqual(links.map(linkState), ["up", "policed", "tcp", "overloaded"]);
-  const told = problems({ nodes, pairs: pairs(links, nodes), groups: [], now: 0 });
-  assert.deepEqual(told.map(({ level }) => level), ["warn", "warn", "warn"]);
-  assert.equal(told[0].text, "a – b (line) is rate-limited by a policer");
 });
 
 test("a node that was stopped after its drain is no fault; one that is gone is", () => {
@@ -53,7 +48,7 @@ test("only the refusal of the last table counts", () => {
   assert.deepEqual([of({ table_refused: null }), of({ table_refused: ["1.2.8", "x"] }), of({ table_refused: ["1.2.9", "x"] })], ["ok", "ok", "warn"]);
 });
 
-test("a node that is down is one problem, not one for each of its links", () => {
+test("the links of a node that is down are not drawn", () => {
   const nodes = knownNodes([node("bj-1"), node("hk-1", "down"), node("sg-1")]);
   const links = [
     link("bj-1", "hk-1", { up: false }), link("hk-1", "bj-1", { up: false }), link("hk-1", "sg-1", { up: false }),
@@ -62,18 +57,6 @@ test("a node that is down is one problem, not one for each of its links", () => 
   const found = pairs(links, nodes);
   assert.deepEqual(found.map(({ a, b, level, links }) => [a, b, level, links.length]), [["bj-1", "sg-1", "warn", 2]]);
   assert.equal(worstOf(found[0]).from, "bj-1");
-  const told = problems({ nodes, pairs: found, groups: [{ group: "1.1", region: "hk", rooms: 0, state: "stopped" }], now: 0 });
-  assert.deepEqual(told.map(({ level, selection }) => [level, selection]), [["bad", "node/hk-1"], ["warn", "link/bj-1/sg-1"]]);
-  assert.match(told[1].text, /bj-1 – sg-1 has 5.0 % packet loss/);
-});
-
-test("many links with the same fault are one problem", () => {
-  const names = ["a", "b", "c", "d"];
-  const links = names.flatMap((from, i) => names.slice(i + 1).map((to) => link(from, to, { jitter_ms: 150 })));
-  const nodes = knownNodes(names.map((id) => node(id)), []);
-  const told = (links) => problems({ nodes, pairs: pairs(links, nodes), groups: [], now: 0 }).map(({ text }) => text);
-  assert.deepEqual(told(links), ['6 links have the status "high jitter". They are listed first under Links.']);
-  assert.equal(told(links.slice(1)).length, 5);
 });
 
 test("CPU and bitrate are those of nodes and links that are up", () => {
@@ -81,9 +64,4 @@ test("CPU and bitrate are those of nodes and links that are up", () => {
   assert.deepEqual([of("up", { cpu_percent: 0 }), of("up", { cpu_percent: 40 })], [0, 40]);
   assert.deepEqual([of("up", { cpu_percent: null, load: null }), of("down", { cpu_percent: 9 })], [null, null]);
   assert.deepEqual([...sentMbps([link("a", "b"), link("a", "c"), link("a", "d", { up: false })])], [["a", 2]]);
-});
-
-test("a database that cannot be reached needs attention", () => {
-  const levels = (database) => problems({ nodes: [], pairs: [], groups: [], database }).map(({ level }) => level);
-  assert.deepEqual([null, { state: "connected", problem: null }, { state: "unreachable", problem: "refused" }].map(levels), [[], [], ["bad"]]);
 });

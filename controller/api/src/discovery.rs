@@ -68,7 +68,7 @@ pub struct RelayAddresses {
 /// A target group in the format of Prometheus HTTP service discovery.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PrometheusTarget {
-    /// The address of the node's admin listener.
+    /// The address of the node's admin listener. With `unreachable`: its name.
     pub targets: Vec<String>,
     /// The labels of its metrics.
     pub labels: PrometheusLabels,
@@ -83,4 +83,12 @@ pub struct PrometheusLabels {
     pub region: String,
     /// Its name.
     pub node: String,
+}
+
+/// The query of `GET /prometheus/targets`.
+#[derive(Debug, Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct PrometheusQuery {
+    /// List the other nodes instead, whose metrics `GET /nodes/{id}/metrics` has.
+    pub unreachable: Option<bool>,
 }

@@ -133,3 +133,17 @@ pub struct PendingErasure {
     /// Why.
     pub reason: String,
 }
+
+impl Erasure {
+    /// The first places that have not applied it.
+    pub fn waits_for(&self) -> String {
+        let places = self
+            .pending
+            .iter()
+            .map(|it| format!("{} ({})", it.place, it.reason));
+        match self.pending.is_empty() {
+            true => "its first attempt".to_owned(),
+            false => crate::text::listed(places),
+        }
+    }
+}

@@ -34,6 +34,7 @@ mod overrides;
 mod page;
 mod params;
 mod policies;
+mod problems;
 mod recordings;
 mod residency;
 mod restreams;
@@ -44,6 +45,7 @@ mod routes;
 mod shares;
 mod tariffs;
 mod tenants;
+pub mod text;
 mod usage;
 mod version;
 mod webhooks;
@@ -51,7 +53,7 @@ mod webhooks;
 pub use self::{
     auth_webhooks::*, bookings::*, capacity::*, cdn::*, classes::*, credentials::*, database::*,
     decks::*, diagnosis::*, discovery::*, erasures::*, error::*, events::*, groups::*, limits::*,
-    links::*, nodes::*, outages::*, overrides::*, page::*, params::*, policies::*, recordings::*,
-    residency::*, restreams::*, room_control::*, room_events::*, rooms::*, routes::*, shares::*,
-    tariffs::*, tenants::*, usage::*, version::*, webhooks::*,
+    links::*, nodes::*, outages::*, overrides::*, page::*, params::*, policies::*, problems::*,
+    recordings::*, residency::*, restreams::*, room_control::*, room_events::*, rooms::*,
+    routes::*, shares::*, tariffs::*, tenants::*, usage::*, version::*, webhooks::*,
 };

@@ -189,6 +189,25 @@ pub struct NodeStatus {
     /// The IDs in an edge's own key file, which `GET /version` names.
     #[serde(skip)]
     pub own_keys: Vec<String>,
+    /// Of the last 10 s, for `GET /problems`.
+    #[serde(skip)]
+    pub impaired: Vec<ImpairedStream>,
+}
+
+/// What a node's warning about a store that has lost changes begins with.
+pub const KEPT_BY_NODE: &str = "keeps what the store has lost: ";
+
+/// A stream that has reached an edge late, in part, or not at all.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ImpairedStream {
+    /// Its room, as `tenant/room`.
+    pub room: String,
+    /// The nodes that it crosses, the publisher's edge first.
+    pub path: Vec<NodeId>,
+    /// Its viewers at that edge.
+    pub viewers: u32,
+    /// The playing time that was late or lost in the backbone. The stream may also just have stalled.
+    pub late_ms: u32,
 }
 
 /// The playing time of the streams that are watched at an edge.

@@ -202,6 +202,7 @@ pub fn message(message: FromNode, max_links: usize) -> Parsed<NodeMessage> {
                 load: status.load.map(edge_load),
                 cpu_percent: status.cpu_percent,
                 views: status.delivery.as_ref().map(views).unwrap_or_default(),
+                impaired: status.delivery.as_ref().map(impaired).unwrap_or_default(),
                 delivery: status.delivery.map(delivery),
                 limits: Vec::from_iter(status.limits.into_iter().take(MAX_LIMITS).map(limit_use)),
             };
@@ -230,6 +231,26 @@ fn views(delivery: &control::Delivery) -> Vec<longspan_api::Views> {
         views: it.views,
         fast_starts: it.fast_starts.min(it.views),
         stalled: it.stalled,
+    }))
+}
+
+/// Invalid ones are left out.
+fn impaired(delivery: &control::Delivery) -> Vec<longspan_api::ImpairedStream> {
+    const MAX_STREAMS: usize = 1_024;
+    const MAX_PATH: usize = 16;
+    let all = delivery.impaired.iter().take(MAX_STREAMS);
+    Vec::from_iter(all.filter_map(|it| {
+        Some(longspan_api::ImpairedStream {
+            room: room("impaired", &it.tenant, &it.room).ok()?.to_string(),
+            path: it
+                .path
+                .iter()
+                .take(MAX_PATH)
+                .flat_map(|id| NodeId::new(id))
+                .collect(),
+            viewers: it.viewers,
+            late_ms: it.late_ms,
+        })
     }))
 }
 

@@ -152,6 +152,15 @@ impl Backbone {
         }
     }
 
+    /// A node's `/metrics`, or why it has not sent them.
+    pub async fn metrics_of(&self, node: &NodeId) -> Result<String, String> {
+        let request = query::Request::Metrics(Default::default());
+        match self.query(node, request, REQUEST_TIMEOUT).await? {
+            Reply::Metrics(text) => Ok(text),
+            _ => Err("its reply is unknown".into()),
+        }
+    }
+
     /// Polls all these edges at once. Returns their replies, and the edges that sent none.
     pub(crate) async fn query_edges(
         &self,

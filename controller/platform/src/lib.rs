@@ -12,6 +12,7 @@
 //! * [`jobs`]: assigns work to edges; [`recordings`], [`decks`], [`restreams`]: such work; [`stores`]: where it is kept.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
 //! * [`capacity`]: the edges that regions need. [`version`]: the backbone's version.
+//! * [`problems`]: what is wrong, now and in the past; `upkeep`: what the services contribute to that.
 //! * [`telemetry`]: reads it from the nodes; [`residency`]: where a room's data has been.
 //! * [`feed`], [`history`]: the events of nodes and links. `loads`: sends edges each other's load.
 //! * [`backbone`]: the leader's state and nodes; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
@@ -45,6 +46,7 @@ pub mod metering;
 pub mod outbound;
 pub mod participants;
 mod preparation;
+pub mod problems;
 pub mod recordings;
 pub mod residency;
 pub mod restreams;
@@ -63,6 +65,7 @@ mod tenant_defaults;
 pub mod tenant_removal;
 pub mod tenants;
 pub mod transcodes;
+mod upkeep;
 pub mod vault;
 pub mod version;
 pub mod webhooks;

@@ -182,6 +182,10 @@ impl Deref for Call {
 }
 
 impl Call {
+    pub fn is_administrator(&self) -> bool {
+        ADMINISTER.contains(&self.principal.role())
+    }
+
     /// The only tenant that the caller may access; none: any.
     pub fn own_tenant(&self) -> Option<&Tenant> {
         match &self.principal {

@@ -28,7 +28,14 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The key for `after` is `id`.
 #[utoipa::path(get, path = "/controllers", params(PageQuery), responses((status = OK, body = Controllers)))]
 pub async fn list_controllers(app: State<App>, paging: Paging) -> Json<Controllers> {
-    let (mut urls, store_error) = match announced(&app).await {
+    let mut all = controllers(&app).await;
+    all.controllers = paging.cut(all.controllers, |controller| controller.id.clone());
+    Json(all)
+}
+
+/// The same as one page.
+pub(super) async fn controllers(app: &App) -> Controllers {
+    let (mut urls, store_error) = match announced(app).await {
         Ok(urls) => (
             urls,
             app.handle.store_lost.borrow().as_deref().map(Into::into),
@@ -65,17 +72,15 @@ pub async fn list_controllers(app: State<App>, paging: Paging) -> Json<Controlle
         }
     });
     let hold = timeout(TIMEOUT, retention_clock::hold(&*app.handle.store));
-    Json(Controllers {
+    Controllers {
         leader,
         retention_held: match store_error {
             None => hold.await.ok().flatten(),
             Some(_) => None,
         },
         store_error,
-        controllers: paging.cut(join_all(controllers).await, |controller| {
-            controller.id.clone()
-        }),
-    })
+        controllers: join_all(controllers).await,
+    }
 }
 
 /// Whether a controller of this name runs: it is this one, or it accepts connections at an address of its own.

@@ -29,6 +29,7 @@ mod nodes;
 mod outages;
 mod overrides;
 mod page;
+pub mod problems;
 mod prometheus;
 mod recordings;
 mod residency;
@@ -392,6 +393,8 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             stream_keys::revoke_stream_key => ADMINISTER_TENANT,
         ]),
         ("activity", all![
+            problems::list_problems => READ,
+            problems::list_problem_history => READ,
             overrides::list_overrides => READ,
             limits::list_limits => MONITOR,
             capacity::get_capacity => MONITOR,
@@ -403,6 +406,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             discovery::list_controllers => MONITOR,
             discovery::list_addresses => MONITOR,
             prometheus::list_prometheus_targets => MONITOR,
+            prometheus::get_node_metrics => MONITOR,
         ]),
     ]
 }

@@ -49,13 +49,7 @@ type Outcome = Reply<OverrideResult>;
 /// The key for `after` is `target`.
 #[utoipa::path(get, path = "/overrides", params(PageQuery), responses((status = OK, body = Vec<ListedOverride>)))]
 pub async fn list_overrides(app: Call, paging: Paging) -> Reply<Vec<ListedOverride>> {
-    let overrides = app.inspect(|state| {
-        let overrides = query::overrides(state).map(|(target, set)| ListedOverride {
-            target: target.to_string(),
-            set: set.into(),
-        });
-        overrides.collect()
-    });
+    let overrides = app.inspect(query::view_overrides);
     Ok(Json(
         paging.cut(overrides.await?, |listed| listed.target.clone()),
     ))

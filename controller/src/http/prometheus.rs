@@ -1,31 +1,45 @@
-//! Prometheus HTTP service discovery for relays and edges.
+//! Prometheus HTTP service discovery for relays and edges, and the metrics of those that it cannot reach.
 
 use std::net::SocketAddr;
 
-use axum::{Json, extract::State};
-use longspan_api::{PageQuery, PrometheusLabels, PrometheusTarget};
+use axum::{Json, extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
+use longspan_api::{NodePath, PageQuery, PrometheusLabels, PrometheusQuery, PrometheusTarget};
 
-use super::{App, Failure, Reply, page::Paging};
-use longspan_core::state::resource::{self, Node};
+use super::{
+    App, Failure, Reply,
+    input::{Path, Query, parsed},
+    page::Paging,
+};
+use longspan_core::state::{
+    query,
+    resource::{self, Node},
+};
+use longspan_proto::ids::NodeId;
 use longspan_store::ROOT;
 
 /// List metrics endpoints for Prometheus HTTP service discovery
 ///
-/// A token with the role `monitor` is enough. Nodes whose `admin.listen` is a loopback address are omitted.
+/// A token with the role `monitor` is enough. Nodes whose `admin.listen` is a loopback address are listed only with `unreachable`.
 ///
 /// The key for `after` is `labels.node`.
-#[utoipa::path(get, path = "/prometheus/targets", params(PageQuery),
+#[utoipa::path(get, path = "/prometheus/targets", params(PrometheusQuery, PageQuery),
     responses((status = OK, body = Vec<PrometheusTarget>)))]
 pub async fn list_prometheus_targets(
     app: State<App>,
     paging: Paging,
+    Query(asked): Query<PrometheusQuery>,
 ) -> Reply<Vec<PrometheusTarget>> {
     let nodes = app.handle.store.read(&format!("{ROOT}nodes/"), None).await;
     let nodes = nodes.map_err(Failure::unavailable)?;
     let targets = nodes.entries.iter().filter_map(|entry| {
         let node: Node = longspan_store::decode(&entry.value)?;
+        let target = match (address(&node), asked.unreachable == Some(true)) {
+            (Some(address), false) => address.to_string(),
+            (None, true) if node.tenant_edge.is_none() => node.id.to_string(),
+            _ => return None,
+        };
         Some(PrometheusTarget {
-            targets: vec![address(&node)?.to_string()],
+            targets: vec![target],
             labels: PrometheusLabels {
                 role: resource::role_name(node.role).into(),
                 region: node.region.into(),
@@ -36,6 +50,29 @@ pub async fn list_prometheus_targets(
     Ok(Json(paging.cut(targets.collect(), |target| {
         target.labels.node.clone()
     })))
+}
+
+/// Get a node's metrics
+///
+/// The node sends them over its session with the leader, so it needs no open port.
+#[utoipa::path(get, path = "/nodes/{id}/metrics", params(NodePath),
+    responses((status = OK, body = String, content_type = "text/plain")))]
+pub async fn get_node_metrics(
+    app: State<App>,
+    path: Path<NodePath>,
+) -> Result<impl IntoResponse, Failure> {
+    let id: NodeId = parsed(&path.id)?;
+    let known = app.inspect(move |state| match query::knows(state, &id) {
+        true => Ok(id),
+        false => Err(query::no_node(state, &id)),
+    });
+    let id = known.await??;
+    let metrics = app.handle.backbone.metrics_of(&id).await;
+    let metrics = metrics.map_err(|why| Failure::unavailable(format!("node {id}: {why}")))?;
+    Ok((
+        [(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")],
+        metrics,
+    ))
 }
 
 /// Where other machines reach the node's private listener. `None`: they do not, as it is on loopback.

@@ -94,6 +94,14 @@ fn set(kind: &str) -> Value {
     json!({"kind": kind, "reason": "cables", "owner": "ann", "since_ms": 0})
 }
 
+fn problem(more: Value) -> Value {
+    let problem = json!({
+        "id": "pr-1", "severity": "info", "cause": "maintenance", "object": "node a", "message": "cordoned (ann: cables)",
+        "since_ms": 0, "classes": 0, "people": 0, "rooms": [], "is_last_known": false, "nodes": [], "links": [],
+    });
+    with(problem, more)
+}
+
 #[test]
 fn errors_become_exit_codes() {
     let controller = Controller::start(|path| match path {
@@ -287,7 +295,7 @@ fn follower(leader: Option<String>) -> Controller {
 }
 
 #[test]
-fn status_at_a_follower_lists_problems_by_severity() {
+fn status_at_a_follower_shows_the_leaders_problems() {
     let leader = Controller::start(|path| match path {
         "/nodes" => {
             let cordoned = json!({"state": "cordoned", "override": set("cordon"), "certificate": "expires in 5 h"});
@@ -311,15 +319,15 @@ fn status_at_a_follower_lists_problems_by_severity() {
             ];
             (200, json!(links))
         }
-        "/groups" => {
-            let group = json!({"group": "1.1", "region": "hk", "state": "stopped", "era": 1, "revision": 1,
-                               "members": [], "voters": [], "learners": [], "rooms": 2});
-            (
-                200,
-                json!([with(group.clone(), json!({"rooms": 0})), group]),
-            )
+        "/problems?fresh=true" => {
+            let details = json!({
+                "severity": "critical", "object": "partition", "message": "cn cut off \x1b[2J", "since_ms": 1_000, "classes": 7,
+                "people": 90, "rooms": ["t/a", "t/b", "t/c", "t/d", "t/e", "t/f"], "is_last_known": true,
+                "response": "It waits", "next_step": "Look", "command": "longspan node status",
+            });
+            (200, json!([problem(details), problem(json!({}))]))
         }
-        "/rooms" | "/keys" => (200, json!([])),
+        "/rooms" => (200, json!([])),
         _ => error(404, "not_found", "no such route"),
     });
     let expected = "\
@@ -330,14 +338,12 @@ Links:        2 of 4 up, 1 degraded
 Rooms:        0 (0 streams, 0 viewers, 0 members)
 On time:      -
 
-SEVERITY  OBJECT               PROBLEM
-critical  node c               down since 1970-01-01T00:00:00Z
-critical  link b → a (leased)  down since 1970-01-01T00:00:00Z
-critical  group 1.1 (hk)       no leader (affects messages in 2 rooms)
-warning   controller c3        unreachable at c3
-warning   node a               certificate expires in 5 h
-warning   link a → b           2.0 % packet loss
-info      node a               cordoned (ann: cables)
+critical  partition: cn cut off \\u{1b}[2J
+          Time:     since 1970-01-01T00:00:01Z
+          Classes:  7, 90 users, as last known: t/a, t/b, t/c, t/d, t/e and 2 more
+          Response: It waits
+          Next:     Look: longspan node status
+info      node a: cordoned (ann: cables)
 ";
     let follower = follower(Some(leader.0.clone()));
     assert_eq!(follower.output("status"), expected);
@@ -345,7 +351,7 @@ info      node a               cordoned (ann: cables)
 }
 
 #[test]
-fn status_names_the_controllers_and_nodes_that_are_behind() {
+fn status_names_the_versions_and_a_check_that_fails() {
     let controller = Controller::start(|path| match path {
         "/controllers" => {
             let one = |id, version| json!({"id": id, "url": "", "version": version});
@@ -357,12 +363,12 @@ fn status_names_the_controllers_and_nodes_that_are_behind() {
             (200, json!([one("a", "0.1.0"), one("b", "0.2.0")]))
         }
         "/version" => error(404, "not_found", "no such route"),
+        "/problems?fresh=true" => error(503, "unavailable", "busy"),
         _ => (200, json!([])),
     });
     let expected = [
         "Versions: 0.2.0 (1 controller, 1 node), 0.1.0 (1 controller, 1 node)",
-        "warning version 1 controller behind 0.2.0; upgrade c2",
-        "warning version 1 node behind 0.2.0; upgrade a",
+        "warning checks: could not read the list of problems: busy",
     ];
     assert_lines(&controller.output("status"), &expected);
     assert_eq!(
@@ -385,8 +391,9 @@ fn version_tells_a_leader_of_the_previous_release_from_a_wrong_url() {
     assert!(errors.contains("no such route"), "{errors}");
 }
 
-fn backbone_at(version: &'static str) -> Controller {
-    Controller::start(move |path| match path {
+#[test]
+fn version_names_what_holds_the_backbone_back() {
+    let controller = Controller::start(|path| match path {
         "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
         "/version" => {
             let behind = [
@@ -395,22 +402,11 @@ fn backbone_at(version: &'static str) -> Controller {
             ];
             let hold = json!({"owner": "ann", "reason": "a trial", "since_ms": 0});
             let backbone =
-                json!({"version": version, "target": "0.10", "hold": hold, "behind": behind});
+                json!({"version": "0.9", "target": "0.10", "hold": hold, "behind": behind});
             (200, backbone)
         }
         _ => (200, json!([])),
-    })
-}
-
-#[test]
-fn status_and_version_name_what_holds_the_backbone_back() {
-    let controller = backbone_at("0.9");
-    let expected = [
-        "warning controller c2 runs 0.9.0 and holds the backbone at 0.9; upgrade or remove it",
-        "warning edge a runs 0.9.0 and holds the backbone at 0.9; upgrade or remove it",
-        "info version 0.9 is held by ann since 1970-01-01T00:00:00Z (a trial); end that with longspan version release",
-    ];
-    assert_lines(&controller.output("status"), &expected);
+    });
     let expected = [
         "Version: 0.9",
         "Rises to: 0.10, when all nodes and controllers are upgraded, and the hold is released",
@@ -418,9 +414,6 @@ fn status_and_version_name_what_holds_the_backbone_back() {
         "a edge 0.9.0 down",
     ];
     assert_lines(&controller.output("version"), &expected);
-
-    let refused = "critical edge a runs 0.9.0, but the backbone needs 0.10 or newer; upgrade it";
-    assert_lines(&backbone_at("0.10").output("status"), &[refused]);
 }
 
 #[test]
@@ -431,8 +424,8 @@ fn without_a_leader_status_and_events_show_what_is_known() {
     let expected = [
         "Controllers: c1, c2, c3 (unreachable)",
         "Nodes: -",
-        "critical store etcd is unreachable",
-        "critical control plane nobody leads",
+        "critical store: etcd is unreachable",
+        "critical control plane: nobody leads",
     ];
     assert_lines(&out, &expected);
     let (code, out, errors) = run(&controller.args("events"));
@@ -475,16 +468,8 @@ fn events_are_the_leaders_and_one_line_each() {
 }
 
 #[test]
-fn link_states_and_node_warnings_are_shown() {
+fn link_states_are_shown() {
     let controller = Controller::start(|path| match path {
-        "/nodes" => {
-            let status = json!({"subscriptions": 0, "tracks": 0, "relays": 1, "edges": 0, "warnings": ["no UDP"]});
-            let cut_off = json!({"up": false, "state": "down", "links_up": true});
-            (
-                200,
-                json!([node("a", json!({"status": status})), node("c", cut_off)]),
-            )
-        }
         "/links" => {
             let policed = json!({"state": "policed", "estimated_mbps": 1.04, "overloaded": true, "full": true});
             let links = [
@@ -500,16 +485,12 @@ fn link_states_and_node_warnings_are_shown() {
             (200, json!(links))
         }
         "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
-        "/groups" | "/rooms" | "/keys" => (200, json!([])),
+        "/nodes" | "/rooms" => (200, json!([])),
         _ => error(404, "not_found", "no such route"),
     });
     let expected = [
         "Links: 4 of 4 up, 3 degraded",
-        "warning node a no UDP",
-        "warning node c cannot reach the controllers, but still forwards",
-        "warning link a → b policed: 0.0 of 1 Mbit/s; overloaded, so paths avoid it",
-        "warning link b → a uses TCP: UDP is blocked or performs worse",
-        "warning link b → d drops large UDP packets; check its MTU and filters; uses TCP: UDP is blocked or performs worse",
+        "warning checks: the leader runs release 0.9.0, which lists no problems; upgrade the controllers",
     ];
     assert_lines(&controller.output("status"), &expected);
     let list = controller.output("link ls");

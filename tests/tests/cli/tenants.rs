@@ -81,38 +81,7 @@ fn participants_are_listed_from_all_pages() {
 }
 
 #[test]
-fn status_warns_of_keys() {
-    let status = |keys: (u16, Value)| {
-        let controller = Controller::start(move |path| match path {
-            "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
-            "/version" => (
-                200,
-                json!({"version": "0.10", "target": "0.10", "hold": null, "behind": []}),
-            ),
-            "/keys" => keys.clone(),
-            _ => (200, json!([])),
-        });
-        controller.output("status")
-    };
-    let key = |id: &str, tenant: Option<&str>, warnings: &[&str]| {
-        json!({"id": id, "tenant": tenant, "kind": "secret", "created_ms": 0, "kids": [], "files": [],
-               "warnings": warnings})
-    };
-    let conflict = key("old", None, &["differs"]);
-    let failing = key("idp", Some("school"), &["cannot be refreshed: \x1b[2J"]);
-    let expected = [
-        "warning key old differs",
-        r"warning key idp cannot be refreshed: \u{1b}[2J",
-    ];
-    assert_lines(&status((200, json!([conflict, failing]))), &expected);
-    let out = status(error(503, "unavailable", "cannot decrypt"));
-    assert_lines(&out, &["warning signing keys cannot decrypt"]);
-    let out = status((200, json!([key("app", Some("default"), &[])])));
-    assert!(!out.contains("key"), "{out}");
-}
-
-#[test]
-fn status_and_version_name_an_unbound_key_and_the_remedy() {
+fn version_names_an_unbound_key_and_the_remedy() {
     let controller = Controller::start(|path| match path {
         "/controllers" => (200, json!({"leader": "c1", "controllers": []})),
         "/version" => (
@@ -123,9 +92,6 @@ fn status_and_version_name_an_unbound_key_and_the_remedy() {
     });
     let remedy =
         "run longspan key bind app --tenant TENANT, or longspan key bind app --all-tenants";
-    let warning =
-        format!("warning key app signs for all tenants and holds the backbone at 0.9; {remedy}");
-    assert_lines(&controller.output("status"), &[&warning]);
     let expected = [
         "Rises to: 0.10, when all keys are bound",
         &format!("app: {remedy}"),

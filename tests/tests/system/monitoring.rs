@@ -73,7 +73,8 @@ fn alerts_name_sections_of_the_manual() {
         );
         count += 1;
     }
-    assert_eq!(count, rules.matches("- alert: ").count());
+    let shared = rules.matches("annotations: *").count();
+    assert_eq!(count + shared, rules.matches("- alert: ").count());
 }
 
 /// The metrics that a text names.
@@ -112,7 +113,10 @@ impl Prometheus {
         let admin = keys.find(|key| key["key"] == "admin.listen").expect("it");
         let mut changed = config.clone();
         for (from, to) in [
-            ("http://127.0.0.1:7480", &text(&backbone.info["dashboard"])),
+            (
+                "127.0.0.1:7480",
+                &text(&backbone.info["dashboard"]).replace("http://", ""),
+            ),
             ("127.0.0.1:9090", &text(&admin["value"])),
             ("interval: 15s", &"interval: 1s".to_owned()),
         ] {
@@ -191,6 +195,18 @@ async fn prometheus_finds_every_node_and_every_metric() {
     .await;
     let relays = prometheus.query(r#"up{role="relay",region="sg"}"#).await;
     assert_eq!(relays.len(), 1, "{relays:?}");
+    let through = format!(
+        "{}api/v1/nodes/sg-relay-1/metrics",
+        backbone.info["dashboard"].as_str().expect("a URL")
+    );
+    let passed = http::get_as(&through, backbone.info["admin_token"].as_str())
+        .await
+        .expect("an answer");
+    assert!(
+        passed.text().contains("longspan_link_up{"),
+        "{}",
+        passed.text()
+    );
 
     let rules = read(&folder().join("longspan.rules.yml"));
     let queries = queries(&dashboard()["panels"]);

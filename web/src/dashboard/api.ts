@@ -51,15 +51,19 @@ export interface Trace {
     edges: { edge: string; table: string[]; table_nets: HopNets; verdict: string; actual: { nodes: string[]; tracks: string[] }[] }[];
   }[];
 }
-export interface Group { group: string; region: string; state: string; rooms: number; waits: string | null }
+export interface Problem {
+  severity: string; cause: string; object: string; message: string; since_ms: number;
+  classes: number; people: number; rooms: string[]; is_last_known: boolean; nodes: string[]; links: { from: string; to: string }[];
+  response: string | null; next_step: string | null; command: string | null;
+}
 
-/** An event; its fields depend on its kind `t`. */
 export interface NetSpending {
   net: string; price: number | null; committed_mbps: number | null; budget: number | null;
   priced_bytes: number; spent: number; projected: number; state: string;
 }
 export interface Spending { nets: NetSpending[]; spent: number; premium_net: string | null; premium_only: number | null }
 
+/** An event; its fields depend on its kind `t`. */
 export type Event = { t: string; at_ms: number } & Record<string, unknown>;
 export interface AuditRecord { seq?: number; at_ms: number; actor: string; what: { t: string } & Record<string, unknown> }
 
@@ -129,10 +133,9 @@ export class Api {
   why = (room: string, query: Record<string, string>) => this.get<Diagnosis>(`/rooms/${escape(room)}/why?${new URLSearchParams(query)}`);
   linkHistory = ({ from, to, net }: Link, windowMs: number) =>
     this.get<LinkHistory>(`/links/${escape(from)}/${escape(to)}/history?net=${escape(net)}&window_ms=${windowMs}`);
-  groups = () => this.get<Group[]>("/groups");
+  problems = () => this.get<Problem[]>("/problems");
   overrides = () => this.get<ListedOverride[]>("/overrides");
   spending = () => this.get<Spending>("/tariffs");
-  database = () => this.get<{ state: string; problem: string | null }>("/database");
   audit = (query: Query) => this.get<AuditRecord[]>("/audit", query);
   tenants = (query: Query) => this.get<Tenant[]>("/tenants", query);
   tenant = (name: string) => this.get<Tenant>(`/tenants/${escape(name)}`);

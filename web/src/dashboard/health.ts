@@ -1,4 +1,4 @@
-// How nodes and links are, and what of it needs an operator's attention. Pure.
+// How nodes and links are drawn. Pure.
 
 import type { Link, Node, NodeInfo } from "./api";
 
@@ -43,7 +43,7 @@ export function knownNodes(nodes: Node[]): KnownNode[] {
 }
 
 /** The node refused the last table that it was sent. An earlier refusal is of no matter. */
-export const refusesTable = ({ table_sent, table_refused }: Pick<KnownNode, "table_sent" | "table_refused">) => (
+const refusesTable = ({ table_sent, table_refused }: Pick<KnownNode, "table_sent" | "table_refused">) => (
   !!table_refused && table_refused[0] === table_sent);
 
 /** What a lost node reported last is out of date. */

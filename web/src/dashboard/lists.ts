@@ -2,6 +2,7 @@
 
 import { h, type Child } from "../shared/dom";
 import { byNet, cpuPercent, sentMbps, usersMbps, worstOf, type Level } from "./health";
+import { problemLevel } from "./problems";
 import { amount, budgetBar, budgetLevel, budgetState, total } from "./spending";
 import { bitrate, clock, ms, percent, t, wholePercent, type Key } from "./text";
 import { choose, linkMark, linkName, mark, nodeMark, roomName, roundTrip, table, time, type View } from "./view";
@@ -53,14 +54,15 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
       };
     }),
   }),
-  rooms: ({ rooms }) => ({
+  rooms: ({ rooms, problems }) => ({
     columns: ["room", "streams", "members", "viewers", "edges"],
     rows: rooms.map(({ room, tenant, streams, edges }) => {
       const name = roomName(tenant, room);
       const sum = (of: "members" | "viewers") => String(edges.reduce((sum, edge) => sum + edge[of], 0));
+      const problem = problems.find((it) => it.rooms.includes(`${tenant}/${room}`));
       return {
         text: `${name} ${edges.map(({ edge }) => edge).join(" ")}`,
-        cells: [choose(`room/${tenant}/${room}`, name), streams.map(({ stream }) => stream).join(", ") || "–", sum("members"), sum("viewers"), edges.map(({ edge }) => edge).join(", ")],
+        cells: [choose(`room/${tenant}/${room}`, problem ? mark(problemLevel(problem), name) : name), streams.map(({ stream }) => stream).join(", ") || "–", sum("members"), sum("viewers"), edges.map(({ edge }) => edge).join(", ")],
       };
     }),
   }),

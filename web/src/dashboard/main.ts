@@ -15,10 +15,10 @@ import { LinkChart } from "./link-chart";
 import { isLive, list, type ListName } from "./lists";
 import { WorldMap } from "./map";
 import { playback, playbackRows } from "./playback";
-import { problems } from "./problems";
+import { problemItem } from "./problems";
 import { forLink, forNode, forOverrides, overridesOf, type Request } from "./requests";
 import { clock, percent, preferred, setLanguage, t, type Key, type Language } from "./text";
-import { choose, mark, table, type View } from "./view";
+import { mark, table, type View } from "./view";
 
 const REFRESH_MS = 2_000;
 /** A trace asks all edges of the room. */
@@ -46,8 +46,8 @@ function start(): void {
   let tracedAt = 0;
   let spendingAt = 0;
   const view: View = {
-    now: Date.now(), nodes: [], links: [], pairs: [], rooms: [], groups: [], overrides: [], events: [], spending: null,
-    database: null, selection: null, trace: null,
+    now: Date.now(), nodes: [], links: [], pairs: [], rooms: [], problems: [], overrides: [], events: [], spending: null,
+    selection: null, trace: null,
   };
   const map = new WorldMap(el<SVGSVGElement>("map"), el("legend"), () => draw());
   const dialog = new RequestDialog(el<HTMLDialogElement>("dialog"), (text) => {
@@ -74,13 +74,13 @@ function start(): void {
     if (!api || lastAnswer === null) return;
     view.now = Date.now();
     el("summary").textContent = t("summary", view.nodes.length, view.pairs.length, view.rooms.length);
-    const found = problems(view);
-    const shown = found.slice(0, MAX_PROBLEMS).map(({ level, text, selection }) => (
-      h("li", {}, selection ? choose(selection, mark(level, text)) : mark(level, text))));
+    const found = view.problems;
+    const shown = found.slice(0, MAX_PROBLEMS).map((problem) => problemItem(problem, view.now));
     update(el("problems"), found.length === 0 ? [h("li", {}, mark("ok", t("allWell")))]
       : [...shown, found.length > MAX_PROBLEMS && h("li", {}, t("problem.more", found.length - MAX_PROBLEMS))]);
     // Only their number is read aloud when it changes: the figures change all the time.
-    const count = found.length > 0 ? `(${found.length})` : "";
+    const urgent = found.filter(({ severity }) => severity !== "info").length;
+    const count = urgent > 0 ? `(${urgent})` : "";
     if (el("count").textContent !== count) el("count").textContent = count;
     document.title = `${count} Longspan`.trim();
     drawPlayback();
@@ -129,16 +129,15 @@ function start(): void {
   }
 
   async function load(api: Api): Promise<void> {
-    const [nodes, links, overrides, rooms, groups] = await Promise.all([
-      api.nodes(), api.links(), api.overrides(), api.rooms(), api.groups(),
+    const [nodes, links, overrides, rooms, problems] = await Promise.all([
+      api.nodes(), api.links(), api.overrides(), api.rooms(), api.problems(),
     ]);
     const known = knownNodes(nodes);
-    Object.assign(view, { nodes: known, links, pairs: pairs(links, known), overrides, rooms, groups });
+    Object.assign(view, { nodes: known, links, pairs: pairs(links, known), overrides, rooms, problems });
     if (Date.now() - spendingAt > SPENDING_MS) {
       spendingAt = Date.now();
-      // They need the store, which the rest of the page does not.
+      // It needs the store, which the rest of the page does not.
       api.spending().then((spending) => { if (isCurrent(api)) view.spending = spending; }, () => { /* the last figures stay */ });
-      api.database().then((database) => { if (isCurrent(api)) view.database = database; }, () => { /* its last state stays */ });
     }
     const [kind, tenant, room] = view.selection?.split("/") ?? [];
     if (kind === "room" && Date.now() - tracedAt > TRACE_MS) {

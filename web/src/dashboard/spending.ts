@@ -15,7 +15,7 @@ export function budgetState({ state }: NetSpending): string {
   return hasText(key) ? t(key) : state;
 }
 
-export const budgetShare = ({ spent, budget }: NetSpending): string => percent(budget === null ? null : spent / budget);
+const budgetShare = ({ spent, budget }: NetSpending): string => percent(budget === null ? null : spent / budget);
 
 /** A bar of the spent share, with the figures beside it. */
 export function budgetBar(net: NetSpending): Child {

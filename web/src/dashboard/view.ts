@@ -1,7 +1,7 @@
 // What the page shows, and the small pieces that several parts of it draw.
 
 import { h, type Child } from "../shared/dom";
-import type { Event, Group, Link, ListedOverride, Override, Room, Spending, Trace } from "./api";
+import type { Event, Link, ListedOverride, Override, Problem, Room, Spending, Trace } from "./api";
 import { linkLevel, linkState, type KnownNode, type Level, type Pair } from "./health";
 import { clock, ms, t, type Key } from "./text";
 import { effect } from "./words";
@@ -15,13 +15,11 @@ export interface View {
   links: Link[];
   pairs: Pair[];
   rooms: Room[];
-  groups: Group[];
+  problems: Problem[];
   overrides: ListedOverride[];
   events: Event[];
   /** Null until it is known. */
   spending: Spending | null;
-  /** Of the database for history; the same applies. */
-  database: { state: string; problem: string | null } | null;
   selection: Selection | null;
   /** Of the room that is chosen. */
   trace: Trace | null;

@@ -68,6 +68,13 @@ pub fn incoming(tenant: &str, message: NodeMessage) -> Option<NodeMessage> {
             longspan_api::NodeStatus {
                 limits: Vec::new(),
                 own_keys: Vec::new(),
+                impaired: Vec::from_iter(
+                    status
+                        .impaired
+                        .iter()
+                        .filter(|it| it.room.split('/').next() == Some(tenant))
+                        .cloned(),
+                ),
                 ..status
             },
             Vec::new(),

@@ -106,7 +106,12 @@ async fn shows_the_budget(page: &mut Page) {
     let shows = |id: &str, text: &str| {
         format!("document.getElementById({id:?})?.textContent.includes({text:?})")
     };
-    dashboard::until(page, "the warning", &shows("problems", "budget of leased")).await;
+    dashboard::until(
+        page,
+        "the warning",
+        &shows("problems", "Budget: net leased"),
+    )
+    .await;
     dashboard::click(page, "#tab-costs").await;
     dashboard::until(page, "the saving", &shows("panel-costs", "internet only")).await;
 }

@@ -11,6 +11,7 @@ mod keys;
 mod limits;
 mod next_class;
 mod p2p;
+mod problems;
 mod replays;
 mod scheduling;
 mod server_api;

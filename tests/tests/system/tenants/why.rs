@@ -27,15 +27,15 @@ fn unix_ms() -> u64 {
 }
 
 /// A teacher in Hong Kong, and anna in Singapore.
-struct Lesson {
-    backbone: Backbone,
+pub(super) struct Lesson {
+    pub backbone: Backbone,
     school: School,
     teacher: Process,
     anna: Recording,
 }
 
 impl Lesson {
-    async fn begin(backbone: Backbone) -> Lesson {
+    pub async fn begin(backbone: Backbone) -> Lesson {
         let school = School::create(&Api::admin(&backbone), "north").await;
         let (rtmp, token) = (backbone.region("hk").rtmp, school.teacher("math", "lee"));
         let sample = concat!(
@@ -71,7 +71,7 @@ impl Lesson {
         lesson
     }
 
-    async fn plays(&self) {
+    pub async fn plays(&self) {
         let before = self.anna.pictures().len();
         let plays = async || (self.anna.pictures().len() > before + 30).then_some(());
         eventually("anna gets video", plays).await;

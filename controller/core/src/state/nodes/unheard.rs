@@ -135,20 +135,25 @@ impl Nodes {
         self.returned.get(id).max(self.overheard.get(id)) >= Some(&since_ms)
     }
 
+    /// Each room that is waited for, with each of its edges.
+    pub fn all_unheard(&self, cx: &Context) -> impl Iterator<Item = (&String, &NodeId)> {
+        let now_ms = cx.now.unix_ms;
+        self.unheard.0.iter().flat_map(move |(room, edges)| {
+            let awaited = edges
+                .iter()
+                .filter(move |(_, until_ms)| now_ms < **until_ms);
+            awaited.map(move |(edge, _)| (room, edge))
+        })
+    }
+
     /// The rooms that are waited for at some edges.
     pub fn rooms_unheard_at(
         &self,
         cx: &Context,
         is_meant: impl Fn(&NodeId) -> bool,
     ) -> BTreeSet<String> {
-        let is_awaited =
-            |(edge, until_ms): (&NodeId, &u64)| cx.now.unix_ms < *until_ms && is_meant(edge);
-        let rooms = self
-            .unheard
-            .0
-            .iter()
-            .filter(|(_, edges)| edges.iter().any(is_awaited));
-        rooms.map(|(room, _)| room.clone()).collect()
+        let meant = self.all_unheard(cx).filter(|(_, edge)| is_meant(edge));
+        meant.map(|(room, _)| room.clone()).collect()
     }
 }
 

@@ -15,6 +15,7 @@ mod path_changes;
 pub(super) mod policies;
 mod policy_removal;
 mod preview;
+mod problems;
 pub(super) mod recovery;
 mod relay_drain;
 mod rooms;
@@ -26,5 +27,6 @@ mod witnesses;
 pub use self::{
     agents::*, capacity::*, catch_up::*, edge_drain::*, erasures::*, groups::*, homes::*,
     impact::*, jobs::*, limits::*, nodes::*, policies::*, policy_removal::*, preview::*,
-    recovery::*, relay_drain::*, rooms::*, routes::*, tenant_edges::*, version::*, witnesses::*,
+    problems::*, recovery::*, relay_drain::*, rooms::*, routes::*, tenant_edges::*, version::*,
+    witnesses::*,
 };

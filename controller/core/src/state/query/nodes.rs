@@ -18,6 +18,7 @@ use super::{
     edge_drain::{all_client_counts, is_empty_edge},
     groups::{count_groups, group_memberships},
 };
+use crate::problems::partition::{Presence, behind_partition};
 use crate::state::{
     Conn, RequestError, State,
     delivery::{table_state::TableState, tables::format_version},
@@ -280,39 +281,29 @@ pub fn view_store_loss(state: &State) -> Option<longspan_api::StoreLoss> {
     state.store.view_store_loss()
 }
 
-/// The regions in which no relay has a lease, unless an operator has taken them out of service. A single node is none.
-/// Some edges may get through now and then. If all of a region do, its relays have failed.
+/// The [partition](behind_partition) of the nodes without a lease.
 pub fn view_partition(state: &State) -> Option<Partition> {
-    let has_relay = |region: &Region| {
-        state
-            .nodes
-            .membership()
+    let membership = state.nodes.membership();
+    let gone = || {
+        membership
             .known()
-            .any(|(_, known)| known.info.role == Role::Relay && known.info.region == *region)
+            .filter(|(id, _)| !state.nodes.contains_key(*id))
     };
-    let missing = state
-        .nodes
-        .membership()
-        .known()
-        .filter(|(id, known)| known.info.role == Role::Edge && !state.nodes.contains_key(*id));
-    let mut doubtful = BTreeSet::from_iter(missing.map(|(_, known)| &known.info.region));
-    doubtful.retain(|region| has_relay(region));
-    let counted = state
-        .nodes
-        .values()
-        .filter(|node| node.is_relay() || !doubtful.contains(&node.info.region));
-    let reached: BTreeSet<&Region> = counted.map(|node| &node.info.region).collect();
-    let lost = BTreeMap::from_iter(state.nodes.membership().known().filter(|(id, known)| {
-        !reached.contains(&known.info.region)
-            && !state.nodes.contains_key(*id)
-            && !state.nodes.membership().is_revoked(id)
-            && state.overrides.node(id).is_none()
-    }));
+    let all = (state.nodes.values().map(|node| (&node.info, true)))
+        .chain(gone().map(|(_, known)| (&known.info, false)));
+    let behind = behind_partition(&Vec::from_iter(all.map(|(info, is_heard)| Presence {
+        id: &info.id,
+        region: &info.region,
+        is_relay: info.role == Role::Relay,
+        is_heard,
+        is_excused: membership.is_revoked(&info.id) || state.overrides.node(&info.id).is_some(),
+    })));
+    let lost = BTreeMap::from_iter(gone().filter(|(id, _)| behind.contains(id)));
     let rooms = state
         .nodes
         .rooms_unheard_at(&state.cx, |edge| lost.contains_key(edge));
     let regions = BTreeSet::from_iter(lost.values().map(|known| known.info.region.to_string()));
-    (lost.len() > 1).then(|| Partition {
+    (!lost.is_empty()).then(|| Partition {
         regions: regions.into_iter().collect(),
         nodes: lost.keys().map(ToString::to_string).collect(),
         since_ms: lost
