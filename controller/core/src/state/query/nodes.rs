@@ -281,7 +281,7 @@ pub fn view_store_loss(state: &State) -> Option<longspan_api::StoreLoss> {
     state.store.view_store_loss()
 }
 
-/// The [partition](behind_partition) of the nodes without a lease.
+/// The regions that are cut off, judged by the nodes without a lease.
 pub fn view_partition(state: &State) -> Option<Partition> {
     let membership = state.nodes.membership();
     let gone = || {
