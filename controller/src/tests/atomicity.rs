@@ -26,6 +26,7 @@ const UNAUDITED_KINDS: &[&str] = &[
     "key file",
     "usage",
     "event history",
+    "problem",
     "prepared room",
     "generation floor",
     "class",
@@ -191,6 +192,7 @@ fn is_requested(key: &str) -> bool {
         "platform/settings",
         "platform/tombstones/",
         "platform/vault",
+        "problems/",
         "recordings/directories/",
         "usage/",
     ];
