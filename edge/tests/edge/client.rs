@@ -186,7 +186,14 @@ pub async fn send(
 async fn answer(mut tcp: TcpStream) -> Answer {
     let mut bytes = vec![];
     let read = within("an answer", tcp.read_to_end(&mut bytes)).await;
-    read.unwrap();
+    if let Err(error) = read {
+        // So a live stream is aborted.
+        let is_stream = bytes.windows(6).any(|six| six == b"video/");
+        assert!(
+            is_stream && error.kind() == std::io::ErrorKind::ConnectionReset,
+            "{error}"
+        );
+    }
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n");
     let body = bytes.split_off(end.expect("a head") + 4);
     longspan_tests::hls::check_response(&body);
