@@ -31,30 +31,28 @@ impl Attachments {
         {
             return;
         }
-        // Rooms learn of a change one after another, so relays are only added.
-        let mut relays = self
+        // Rooms learn of a change one after another, so no relay is removed. The edge's present ones come first.
+        let known = self
             .by_edge
             .get(&edge)
             .or(listed)
             .cloned()
             .unwrap_or_default();
-        let known = relays.len();
-        for relay in registration
-            .attached
-            .iter()
-            .rev()
-            .filter_map(|relay| NodeId::new(relay).ok())
+        let mut relays = known.clone();
+        for relay in
+            (registration.attached.iter().rev()).filter_map(|relay| NodeId::new(relay).ok())
         {
             let is_relay = match cx.directory.get(&relay) {
                 Some(listed) => listed.role == Role::Relay,
-                None => relays.len() < MAX_RELAYS && relay != edge,
+                None => relays.contains(&relay) || (relays.len() < MAX_RELAYS && relay != edge),
             };
-            if is_relay && !relays.contains(&relay) {
+            if is_relay {
+                relays.retain(|it| *it != relay);
                 relays.insert(0, relay);
             }
         }
         let has_unlisted = relays.iter().any(|it| cx.directory.get(it).is_none());
-        if relays.len() > known || (has_unlisted && !self.by_edge.contains_key(&edge)) {
+        if relays != known || (has_unlisted && !self.by_edge.contains_key(&edge)) {
             self.by_edge.insert(edge, relays);
             self.changed(cx);
         }

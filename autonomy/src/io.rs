@@ -65,7 +65,7 @@ pub enum Input {
     Store(control::StoreState),
     /// From the leader.
     Snapshot(control::Snapshot),
-    /// The directory, and the relays that an edge is attached to.
+    /// The directory, and the relays that an edge is attached to, the best first. One whose link is down comes last.
     Nodes(Arc<Directory>, Vec<NodeId>),
     /// Whether the actions of [`Output::Record`] were recorded.
     Recorded(bool),

@@ -36,6 +36,9 @@ pub enum Verb {
         /// List only the classes in which somebody lacked audio or video for 2 s or more, or whose records are incomplete; the worst first
         #[arg(long, conflicts_with = "booked")]
         impaired: bool,
+        /// List only the classes whose room, title or tenant, or a participant's name or identity, contains this text
+        #[arg(long, value_name = "TEXT", conflicts_with_all = ["booked", "impaired"])]
+        search: Option<String>,
         /// Print CSV for Excel, with a byte order mark and readable times
         #[arg(long, conflicts_with = "booked")]
         excel: bool,
@@ -114,6 +117,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             tenant,
             booked,
             impaired,
+            search,
             excel,
             utc_offset,
             period,
@@ -125,6 +129,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
             let offset = utc_offset.map(|hours| hours.to_string());
             let query = [
                 ("impaired", impaired.then_some("true")),
+                ("search", search.as_deref()),
                 ("utc_offset", offset.as_deref()),
                 ("room", room.as_deref()),
                 ("tenant", tenant.as_deref()),

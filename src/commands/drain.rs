@@ -11,9 +11,6 @@ use longspan_command::{
     output::{self, counted},
 };
 
-use serde_json::Value;
-use tokio::time::{Instant, sleep};
-
 use super::{
     dry_run,
     overrides::{Intent, Scope, Ttl, change},
@@ -22,8 +19,6 @@ use super::{
 
 /// An edge closes the remaining connections at the deadline. It reports that within this time.
 const CLOSE_TIME: Duration = Duration::from_secs(10);
-/// How often `--retire` asks for what is left.
-const COPY_CHECK: Duration = Duration::from_secs(1);
 
 /// Drain a node or a region so that it can be stopped without interrupting streams
 ///
@@ -43,52 +38,32 @@ pub struct Drain {
     /// Return without waiting for the drain to finish
     #[arg(long, conflicts_with = "dry_run")]
     detach: bool,
-    /// Also wait, for up to the deadline again, until other edges have all its recordings and slides, so that it can be removed
-    #[arg(long, conflicts_with_all = ["dry_run", "detach", "ttl"])]
-    retire: bool,
     /// Drain even if that stops running classes, or no other edge can take an edge's members
     #[arg(long)]
     force: bool,
 }
 
-pub async fn run(drain: Drain, context: &Context) -> Outcome {
-    let (id, region) = (drain.scope.id.clone(), drain.scope.region.clone());
-    let (retires, deadline) = (drain.retire, drain.deadline);
-    empty(drain, context).await?;
-    if !retires {
-        return Ok(());
-    }
-    let api = context.api()?;
-    let mut nodes: Vec<Node> = output::decode(&api.get("/nodes").await?)?;
-    nodes.retain(|Node { info, .. }| {
-        id.as_deref() == Some(info.id.as_str())
-            || region.as_ref().is_some_and(|it| info.region == *it)
-    });
-    let began = Instant::now();
-    for edge in nodes.iter().filter(|it| it.info.role == Role::Edge) {
-        let edge = &edge.info.id;
-        for kind in ["recording", "deck"] {
-            let path = format!("/{kind}s?only_on={edge}&limit=1");
-            let is_left = |list: Value| list.get("recordings").unwrap_or(&list).get(0).is_some();
-            while is_left(api.get(&path).await?) {
-                if began.elapsed() > deadline {
-                    return Err(Failure::failed(format!(
-                        "{edge} still has {kind}s that need a copy elsewhere (longspan {kind} ls --only-on {edge}); copying continues if another edge \
-                         within their residency has room, so repeat this command"
-                    )));
-                }
-                sleep(COPY_CHECK).await;
-            }
+impl Drain {
+    /// One that is waited for, and has no expiry.
+    pub fn new(scope: Scope, why: Intent, deadline: Duration, force: bool) -> Drain {
+        let (ttl, detach) = (Ttl::default(), false);
+        Drain {
+            scope,
+            why,
+            ttl,
+            deadline,
+            detach,
+            force,
         }
     }
-    let names = output::join(nodes.iter().map(|it| &it.info.id), ", ");
-    eprintln!(
-        "longspan: other edges have all recordings and slides; stop {names}, and remove each with longspan node rm"
-    );
-    Ok(())
 }
 
-async fn empty(drain: Drain, context: &Context) -> Outcome {
+pub async fn run(drain: Drain, context: &Context) -> Outcome {
+    empty(drain, context, false).await
+}
+
+/// If the caller `continues`, nothing is printed at the end.
+pub async fn empty(drain: Drain, context: &Context, continues: bool) -> Outcome {
     let (api, scope) = (context.api()?, &drain.scope);
     let path = scope.path("/drain");
     let preview = NodeRequest {
@@ -141,10 +116,11 @@ async fn empty(drain: Drain, context: &Context) -> Outcome {
             "{name} is still draining: watch it with longspan node {view} --watch, or cancel with {undrain}"
         ),
     };
-    let done = || {
-        Progress::Done(format!(
+    let done = || match continues {
+        true => Progress::Continues,
+        false => Progress::Done(format!(
             "{name} is drained and can be stopped; after restarting it, run {undrain}"
-        ))
+        )),
     };
     let deadline = Cell::new(drain.deadline);
     // What remains on a node; `None` if it is drained.

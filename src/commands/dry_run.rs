@@ -1,6 +1,8 @@
 //! What an override would change, as text.
 
-use longspan_api::{EdgeDrainPlan, OverridePreview, OverrideResult, PathChange, RelayDrainPlan};
+use longspan_api::{
+    EdgeDrainPlan, OverridePreview, OverrideResult, PathChange, RelayDrainPlan, StreamChanges,
+};
 use longspan_command::{
     fields,
     output::{frame_path_over, join_path},
@@ -35,10 +37,15 @@ fn relay_plan(plan: &RelayDrainPlan) -> String {
     let moved = plan.paths.iter().map(|path| ("move", path));
     let paths = paths(moved.chain(plan.stay.iter().map(|path| ("stay", path))));
     let rest = fields! {
+        "Streams that would move" => plan.streams.streams.len() + plan.streams.more_streams,
         "Edges to reattach" => plan.edges,
         "Placement groups to leave" => plan.groups.len(),
     };
-    format!("{paths}\n{rest}{}", warnings(&plan.warnings))
+    let parts = [paths]
+        .into_iter()
+        .chain(streams(&plan.streams))
+        .chain([rest]);
+    Vec::from_iter(parts).join("\n") + &warnings(&plan.warnings)
 }
 
 fn preview(plan: &OverridePreview) -> String {
@@ -61,14 +68,18 @@ fn preview(plan: &OverridePreview) -> String {
         };
         parts.push(paths(plan.paths.iter().map(|path| (action(path), path))));
     }
-    if !plan.streams.streams.is_empty() {
-        parts.push(table! { stream in &plan.streams.streams;
+    parts.extend(streams(&plan.streams));
+    parts.join("\n") + &warnings(&plan.warnings)
+}
+
+fn streams(changes: &StreamChanges) -> Option<String> {
+    (!changes.streams.is_empty()).then(|| {
+        table! { stream in &changes.streams;
             "STREAM" => format!("{}/{}/{}", stream.tenant, stream.room, stream.stream),
             "CURRENT PATH" => join_path(&stream.before),
             "NEW PATH" => join_path(&stream.after),
-        });
-    }
-    parts.join("\n") + &warnings(&plan.warnings)
+        }
+    })
 }
 
 fn paths<'a>(rows: impl Iterator<Item = (&'a str, &'a PathChange)>) -> String {

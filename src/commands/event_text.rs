@@ -86,10 +86,13 @@ pub fn describe(event: Event) -> (String, String) {
         }
         RouteSwitched(switch) => {
             let class = if switch.class == 0 { String::new() } else { format!(" (policy class {})", switch.class) };
-            let message = match switch.after.is_empty() {
+            let mut message = match switch.after.is_empty() {
                 true => switch.reason,
                 false => format!("now {}: {}", frame_path_over(&switch.after, &switch.from, &switch.after_nets), switch.reason),
             };
+            if switch.classes > 0 {
+                message += &format!("; {}: {}", counted(switch.classes, "class"), switch.rooms.join(", "));
+            }
             let tracks = if switch.is_audio { "audio " } else { "" };
             (format!("{tracks}route from {} to {}{class}", switch.to, switch.from), message)
         }

@@ -34,11 +34,13 @@ mod overrides;
 mod pages;
 mod participants;
 mod printable;
+mod problem_webhook;
 pub mod problems;
 mod recordings;
 mod recovery;
 mod report;
 mod restreams;
+mod retire;
 mod room_control;
 mod room_events;
 mod room_move;
@@ -150,6 +152,9 @@ enum Verb {
     /// Have edges ask your application whether a user may publish, play or join
     #[command(subcommand)]
     AuthWebhook(auth_webhooks::Verb),
+    /// Have the leader announce problems to your chat or pager
+    #[command(subcommand)]
+    ProblemWebhook(problem_webhook::Verb),
     /// Inspect, explain and pin routes
     #[command(subcommand)]
     Route(routes::Verb),
@@ -275,6 +280,7 @@ pub fn run(cli: Cli) -> Outcome {
         Verb::Restream(verb) => Box::pin(restreams::run(verb, context)),
         Verb::Cdn(verb) => Box::pin(cdn::run(verb, context)),
         Verb::Webhook(verb) => Box::pin(webhooks::run(verb, context)),
+        Verb::ProblemWebhook(verb) => Box::pin(problem_webhook::run(verb, context)),
         Verb::AuthWebhook(verb) => Box::pin(auth_webhooks::run(verb, context)),
         Verb::ApiToken(verb) => Box::pin(api_tokens::run(verb, context)),
         Verb::Route(verb) => Box::pin(routes::run(verb, context)),

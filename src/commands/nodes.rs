@@ -13,6 +13,7 @@ use super::{
     drain, impact, node_status,
     overrides::{self, Intent, Owner, Scope, Ttl, change},
     printable::escaped,
+    retire,
 };
 
 #[derive(Debug, Subcommand)]
@@ -40,13 +41,14 @@ pub enum Verb {
     /// Uncordon a node or a region so that it takes new traffic
     Uncordon(Overridden),
     Drain(drain::Drain),
+    Retire(retire::Retire),
     /// Cancel a drain so that the node or region takes traffic again
     Undrain(Overridden),
     /// Revoke the certificates of a stolen or retired node so that it cannot connect
     Revoke(Target),
     /// Accept a revoked node's certificates again
     Unrevoke(Target),
-    /// Remove a node or a controller that is down, and revoke the node's certificates
+    /// Remove a node or a controller that is down with its overrides, and revoke the node's certificates
     Rm {
         /// The relay, edge or controller
         id: String,
@@ -120,6 +122,7 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
         }
         Verb::Uncordon(it) => set(it, "/uncordon", None, false, "uncordoned").await,
         Verb::Drain(drain) => drain::run(drain, context).await,
+        Verb::Retire(it) => retire::run(it, context).await,
         Verb::Undrain(it) => set(it, "/undrain", None, false, "undrained").await,
         Verb::Revoke(it) => membership(&it.id, "/revoke", it.why, false, "revoked").await,
         Verb::Unrevoke(it) => membership(&it.id, "/unrevoke", it.why, false, "unrevoked").await,

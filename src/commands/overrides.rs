@@ -85,7 +85,7 @@ fn login_name(variable: impl Fn(&str) -> Option<String>) -> Option<String> {
 }
 
 /// The option for the expiry of an override.
-#[derive(Debug, Clone, Copy, Args)]
+#[derive(Debug, Clone, Copy, Default, Args)]
 pub struct Ttl {
     /// Expire after this time, such as 30m or 8h [default: never]
     #[arg(long, value_name = "TIME", value_parser = output::duration)]
@@ -146,8 +146,7 @@ fn value(effect: &OverrideEffect, target: &str) -> Option<String> {
         OverrideKind::CostFactor => format!("× {}", effect.factor?),
         OverrideKind::Price => format!("{}/GB", effect.price?),
         OverrideKind::Drain => format!("deadline {}", utc_time(effect.deadline_ms?)),
-        // The receiver is only in the target: "path from sg-relay-1 to hk-relay-1".
-        OverrideKind::Pin => output::frame_path(effect.nodes.as_ref()?, target.split(' ').nth(2)?),
+        OverrideKind::Pin => effect.pinned_path(target)?,
         OverrideKind::Cordon | OverrideKind::Other(_) => return None,
     })
 }
@@ -208,7 +207,7 @@ mod tests {
             (json!({"kind": "throttle", "mbps": 5}), "throttle"),
         ] {
             let effect = output::decode(&effect).unwrap();
-            assert_eq!(summary(&effect, "path from c to b"), expected);
+            assert_eq!(summary(&effect, "path to c from b"), expected);
         }
     }
 }

@@ -18,9 +18,6 @@ use super::{
     tariffs::amount,
 };
 
-/// How many ruled out paths are shown.
-const MAX_RULED_OUT: usize = 4;
-
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Show a node's route table: the paths over which it receives from each relay
@@ -30,13 +27,15 @@ pub enum Verb {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Pin the path over which a node receives from a relay; frames travel from TO to FROM
+    /// Pin the path over which a node or region receives from a relay or region
     Pin {
-        /// The receiving edge or relay
+        /// The edge, relay or region that receives the media
+        #[arg(value_name = "RECEIVER")]
         from: String,
-        /// The relay that frames come from
+        /// The relay or region that the media comes from
+        #[arg(value_name = "SENDER")]
         to: String,
-        /// The relays in between, starting next to FROM [default: the direct link]
+        /// The relays or regions in between, starting next to the receiver [default: the direct link]
         #[arg(long, value_name = "RELAY,…", value_delimiter = ',')]
         via: Vec<String>,
         #[command(flatten)]
@@ -49,9 +48,11 @@ pub enum Verb {
     },
     /// Unpin a path so that routing chooses it again
     Unpin {
-        /// The receiving edge or relay
+        /// The edge, relay or region that receives the media
+        #[arg(value_name = "RECEIVER")]
         from: String,
-        /// The relay that frames come from
+        /// The relay or region that the media comes from
+        #[arg(value_name = "SENDER")]
         to: String,
         #[command(flatten)]
         why: Intent,
@@ -99,7 +100,12 @@ pub async fn run(verb: Verb, context: &Context) -> Outcome {
                 ttl_s: ttl.seconds(),
                 ..request(from, to, why)
             };
-            change(context, "/routes/pin", &body, "pinned").await
+            let path = [&body.to]
+                .into_iter()
+                .chain(body.via.iter().rev())
+                .chain([&body.from]);
+            let result = format!("pinned; media flows {}", output::join(path, " → "));
+            change(context, "/routes/pin", &body, &result).await
         }
         Verb::Unpin { from, to, why } => {
             change(
@@ -266,11 +272,5 @@ fn ruled_out(why: &Explained) -> String {
             path.because.join("; ")
         )
     });
-    let mut lines: Vec<String> = pins.chain(paths).collect();
-    let more = lines.len().saturating_sub(MAX_RULED_OUT);
-    if more > 0 {
-        lines.truncate(MAX_RULED_OUT);
-        lines.push(format!("and {more} more; -o json lists all\n"));
-    }
-    lines.concat()
+    pins.chain(paths).collect()
 }

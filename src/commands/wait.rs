@@ -13,6 +13,8 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub enum Progress {
     Done(String),
     Running(String),
+    /// It is done, and the command goes on.
+    Continues,
 }
 
 pub struct Wait<'a> {
@@ -52,6 +54,7 @@ impl Wait<'_> {
                     Progress::Done(line) => {
                         return output::show(self.format, &json, |_: T| line + "\n");
                     }
+                    Progress::Continues => return Ok(()),
                     Progress::Running(status) => status,
                 },
                 // Another controller may be taking over. The operation is in the store.

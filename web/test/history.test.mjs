@@ -12,9 +12,10 @@ test("a period includes its last day, also one of 25 hours", () => {
   assert.deepEqual([hours("utc"), hours("local"), period({ from: "", to: "" }, "utc")], [[0, 24], [-2, 23], {}]);
 });
 
-test("a whole response is cut into pages, and none is empty", async () => {
-  const first = cut([...Array(100).keys()], (rows) => [rows[0], rows.length]);
-  const second = await first.next();
+test("a whole response is cut into pages, and none is empty", () => {
+  const page = (after) => cut([...Array(100).keys()], after, (rows) => [rows[0], rows.length]);
+  const first = page();
+  const second = page(first.next);
   assert.deepEqual([first.draw(), second.draw(), second.next], [[0, 50], [50, 50], null]);
 });
 

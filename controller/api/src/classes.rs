@@ -170,6 +170,9 @@ pub struct ClassesQuery {
     pub to_ms: Option<u64>,
     /// List only those that are impaired or whose `quality` is incomplete, the worst first.
     pub impaired: Option<bool>,
+    /// List only those whose room, title or tenant, or a participant's name or identity, contains this text, in any case. A
+    /// request searches for about 3 s, so a short or empty page may have a `next`.
+    pub search: Option<String>,
     /// List only those that come after the class with this ID.
     pub after: Option<String>,
     /// The maximum number, 1 to 1000. Default: 100.

@@ -190,3 +190,12 @@ pub struct Revoked {
     /// Always true.
     pub revoked: bool,
 }
+
+/// Whom a token stands for.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Identity {
+    /// Its role. That of the admin token is `admin`.
+    pub role: String,
+    /// The only tenant that it reaches. Null: all.
+    pub tenant: Option<String>,
+}

@@ -61,7 +61,7 @@ string_enum! {
         Viewer = "viewer",
         /// Playback was interrupted, but the records show no cause.
         Unknown = "unknown",
-        /// No node has a record of a viewer in that time.
+        /// No node has a record of a viewer in that time, or nothing wrong was seen while a node that served the room is gone.
         NoRecords = "no_records",
     }
 }

@@ -42,6 +42,7 @@ mod room_control;
 mod room_events;
 mod rooms;
 mod routes;
+mod scope;
 mod shares;
 mod tariffs;
 mod tenants;
@@ -55,5 +56,5 @@ pub use self::{
     decks::*, diagnosis::*, discovery::*, erasures::*, error::*, events::*, groups::*, limits::*,
     links::*, nodes::*, outages::*, overrides::*, page::*, params::*, policies::*, problems::*,
     recordings::*, residency::*, restreams::*, room_control::*, room_events::*, rooms::*,
-    routes::*, shares::*, tariffs::*, tenants::*, usage::*, version::*, webhooks::*,
+    routes::*, scope::*, shares::*, tariffs::*, tenants::*, usage::*, version::*, webhooks::*,
 };

@@ -49,10 +49,19 @@ pub struct OverrideEffect {
     /// For `price`: the price per GB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub price: Option<f64>,
-    /// For `pin`: the nodes after the receiver, the source relay last.
+    /// For `pin`: the nodes after the receiver, the source relay last. A region is `region:NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<String>>)]
-    pub nodes: Option<Vec<NodeId>>,
+    pub nodes: Option<Vec<crate::Scope>>,
+}
+
+impl OverrideEffect {
+    /// The path of a pin in the direction of media. Its receiver is only in the `target`, such as `path to a from b`.
+    pub fn pinned_path(&self, target: &str) -> Option<String> {
+        let senders = self.nodes.as_ref()?.iter().rev().map(ToString::to_string);
+        let receiver = target.split(' ').nth(2)?.to_owned();
+        Some(Vec::from_iter(senders.chain([receiver])).join(" → "))
+    }
 }
 
 string_enum! {
@@ -138,11 +147,11 @@ pub struct PinRequest {
     /// Only for `pin`: also if it stops running classes.
     #[serde(default)]
     pub force: bool,
-    /// The receiving node.
+    /// The receiving node or region. `region:NAME` selects a region that has the name of a node.
     pub from: String,
-    /// The relay that frames come from.
+    /// The relay or region that frames come from.
     pub to: String,
-    /// The relays in between, starting next to `from`. Default: the direct link.
+    /// The relays or regions in between, starting next to `from`. Default: the direct link.
     #[serde(default)]
     pub via: Vec<String>,
 }

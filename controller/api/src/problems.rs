@@ -187,3 +187,49 @@ pub struct ProblemHistoryQuery {
     /// Only those that began before this time, Unix ms.
     pub to_ms: Option<u64>,
 }
+
+/// The URL to which the leader posts a `ProblemNotice` when a problem begins, worsens or ends.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ProblemWebhook {
+    /// Only its scheme and host, because its path may be a credential.
+    pub origin: String,
+    /// Why the last request failed.
+    pub error: Option<String>,
+    /// Signs the requests as Standard Webhooks specifies. Only in the response that sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+}
+
+/// Sets the problem webhook.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProblemWebhookRequest {
+    /// An `https://` or `http://` URL that the controllers can reach.
+    pub url: String,
+    /// The reason, for the audit log.
+    pub reason: Option<String>,
+    /// The operator, for the audit log.
+    pub owner: Option<String>,
+}
+
+/// Removes the problem webhook.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveProblemWebhookRequest {
+    /// The reason, for the audit log.
+    pub reason: Option<String>,
+    /// The operator, for the audit log.
+    pub owner: Option<String>,
+}
+
+/// What the problem webhook receives.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ProblemNotice {
+    /// `problem.began`, `problem.worsened` or `problem.ended`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The same in one line, for a chat.
+    pub text: String,
+    /// The problem at its worst so far.
+    pub data: Problem,
+}

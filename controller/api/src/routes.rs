@@ -134,7 +134,7 @@ impl Candidate {
 string_enum! {
     /// The place of a path in a route table.
     Rank {
-        /// The preferred path to a relay.
+        /// The path in use.
         Primary = "primary",
         /// Used if the primary path fails.
         Backup = "backup",
@@ -258,4 +258,10 @@ pub struct Switch {
     pub after_nets: HopNets,
     /// Why it changed.
     pub reason: String,
+    /// Only in events: the number of classes with a stream on that path.
+    #[serde(default)]
+    pub classes: usize,
+    /// The first 20 of their rooms, as `tenant/room`.
+    #[serde(default)]
+    pub rooms: Vec<String>,
 }

@@ -12,7 +12,7 @@
 //! * [`jobs`]: assigns work to edges; [`recordings`], [`decks`], [`restreams`]: such work; [`stores`]: where it is kept.
 //! * [`metering`]: totals of usage and their reports; tariffs and budgets.
 //! * [`capacity`]: the edges that regions need. [`version`]: the backbone's version.
-//! * [`problems`]: what is wrong, now and in the past; `upkeep`: what the services contribute to that.
+//! * [`problems`]: what is wrong, now and in the past; `upkeep`: what the services contribute to that; [`problem_webhook`].
 //! * [`telemetry`]: reads it from the nodes; [`residency`]: where a room's data has been.
 //! * [`feed`], [`history`]: the events of nodes and links. `loads`: sends edges each other's load.
 //! * [`backbone`]: the leader's state and nodes; [`vault`]: encrypts secrets; [`outbound`]: requests to tenants' servers.
@@ -46,6 +46,7 @@ pub mod metering;
 pub mod outbound;
 pub mod participants;
 mod preparation;
+pub mod problem_webhook;
 pub mod problems;
 pub mod recordings;
 pub mod residency;

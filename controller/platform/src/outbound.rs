@@ -47,26 +47,14 @@ impl Outbound {
     /// here, and check each address themselves.
     pub async fn check_for_edges(&self, host: &str) -> Result<(), Error> {
         match timeout(LOOKUP_TIMEOUT, resolve(Some(&self.allowed()), host)).await {
-            Ok(Err(why)) if why.kind() == io::ErrorKind::PermissionDenied => {
-                Err(Error::Invalid(format!("invalid URL: {why}")))
-            }
+            Ok(Err(why)) if why.kind() == io::ErrorKind::PermissionDenied => Err(invalid(&why)),
             _ => Ok(()),
         }
     }
 
     /// Parses a URL, and checks that it leads to an allowed address now.
     pub async fn check(&self, url: &str) -> Result<Uri, Error> {
-        let invalid = |why: &dyn std::fmt::Display| Error::Invalid(format!("invalid URL: {why}"));
-        if url.len() > MAX_URL {
-            return Err(invalid(&format!("it is longer than {MAX_URL} bytes")));
-        }
-        let uri: Uri = url.trim().parse().map_err(|why| invalid(&why))?;
-        if !matches!(uri.scheme_str(), Some("http" | "https")) {
-            return Err(invalid(&"it must start with https:// or http://"));
-        }
-        if uri.authority().is_some_and(|it| it.as_str().contains('@')) {
-            return Err(invalid(&"it must not contain a user name or password"));
-        }
+        let uri = parse_url(url)?;
         let resolved = resolve(Some(&self.allowed()), host(&uri)).await;
         resolved.map_err(|why| invalid(&why))?;
         Ok(uri)
@@ -83,6 +71,25 @@ impl Outbound {
         let response = client.fetch(request, MAX_RESPONSE, wait).await;
         response.map_err(|why| why.to_string())
     }
+}
+
+fn invalid(why: &dyn std::fmt::Display) -> Error {
+    Error::Invalid(format!("invalid URL: {why}"))
+}
+
+/// Parses the URL of a server that a controller will call.
+pub(crate) fn parse_url(url: &str) -> Result<Uri, Error> {
+    if url.len() > MAX_URL {
+        return Err(invalid(&format!("it is longer than {MAX_URL} bytes")));
+    }
+    let uri: Uri = url.trim().parse().map_err(|why| invalid(&why))?;
+    if !matches!(uri.scheme_str(), Some("http" | "https")) {
+        return Err(invalid(&"it must start with https:// or http://"));
+    }
+    if uri.authority().is_some_and(|it| it.as_str().contains('@')) {
+        return Err(invalid(&"it must not contain a user name or password"));
+    }
+    Ok(uri)
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::{Error, context::Context};
+use crate::{Error, context::Context, problem_webhook::ProblemWebhook};
 
 /// How often the list is computed, and how often expired history is deleted.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -80,6 +80,8 @@ fn columns(id: &str, problem: &Problem) -> Columns {
 
 /// See the [module](self).
 pub struct Problems {
+    /// The operator's webhook.
+    pub webhook: ProblemWebhook,
     cx: Context,
     records: Shelf<Record>,
     upkeep: Mutex<Option<Upkeep>>,
@@ -90,6 +92,7 @@ pub struct Problems {
 impl Problems {
     pub(crate) fn new(cx: &Context) -> Problems {
         Problems {
+            webhook: ProblemWebhook::new(cx),
             cx: cx.clone(),
             records: cx.archive.shelf(),
             upkeep: Mutex::default(),
@@ -114,6 +117,7 @@ impl Problems {
         let mut tracker = self.tracker.lock().await;
         let facts = self.cx.backbone.inspect(query::view_facts).await?;
         tracker.update(facts.now_ms, find(&facts, self.upkeep.lock().as_ref()));
+        (self.webhook).update(facts.now_ms, tracker.records().map(|(_, it)| it));
         Ok(tracker.list())
     }
 
@@ -175,7 +179,7 @@ impl Problems {
             }
         };
         Box::pin(async {
-            tokio::join!(computing, storing, sweeping);
+            tokio::join!(computing, storing, sweeping, self.webhook.run());
         })
     }
 

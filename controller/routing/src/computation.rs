@@ -9,7 +9,7 @@ use std::{
 use longspan_api::Switch;
 use longspan_proto::{ids::NodeId, time::Time};
 use longspan_topology::{
-    graph::Graph,
+    graph::{Graph, Transit},
     hysteresis::Verdict,
     paths::IndexedPath,
     policy::{Class, Classes, Media},
@@ -291,6 +291,8 @@ impl Computation {
             after_nets: after
                 .map(|(path, from, to)| selection::nets(graph, &path, from, to))
                 .unwrap_or_default(),
+            rooms: Vec::new(),
+            classes: 0,
         });
     }
 }
@@ -300,8 +302,13 @@ fn switch(now: Now, (class, media): (u8, Media), graph: &Graph, moved: &PathMove
     let nodes = |path: &IndexedPath| selection::nodes(graph, path, from, to);
     let nets = |path: &IndexedPath| selection::nets(graph, path, from, to);
     let reason = match moved.verdict {
-        Verdict::Failed if moved.after.is_none() => "no path is available".to_owned(),
-        Verdict::Failed => "a link on the old path is down".to_owned(),
+        Verdict::Failed if moved.after.is_none() => {
+            format!(
+                "{}, and no other path is available",
+                why_unusable(graph, moved)
+            )
+        }
+        Verdict::Failed => why_unusable(graph, moved).to_owned(),
         Verdict::Better { gain_us } => {
             format!("the new path is {:.1} ms faster", gain_us as f64 / 1_000.0)
         }
@@ -327,5 +334,24 @@ fn switch(now: Now, (class, media): (u8, Media), graph: &Graph, moved: &PathMove
         before: nodes(&moved.before),
         after: moved.after.as_ref().map(nodes).unwrap_or_default(),
         reason,
+        rooms: Vec::new(),
+        classes: 0,
+    }
+}
+
+fn why_unusable(
+    graph: &Graph,
+    PathMove {
+        from, to, before, ..
+    }: &PathMove,
+) -> &'static str {
+    let is_closed = |relay: &u16| graph.node(usize::from(*relay)).transit == Transit::Closed;
+    let is_cordoned = |(a, b, _)| graph.weights(a, b).iter().any(|it| it.cordoned);
+    if before.relays().iter().any(is_closed) {
+        "a node on the old path is cordoned"
+    } else if before.links(*from, *to).any(is_cordoned) {
+        "a link on the old path is cordoned"
+    } else {
+        "a link on the old path is down"
     }
 }

@@ -1,10 +1,12 @@
 //! Explains why a path is used: the alternatives with their cost terms, faster paths that a
 //! constraint rules out, and recent changes.
 
+use std::collections::BTreeMap;
+
 use longspan_api::{Candidate, Explained, HopNets, Rank, RuledOut, Switch};
 use longspan_proto::ids::NodeId;
 use longspan_topology::{
-    cost::{Terms, attachment_us},
+    cost::Terms,
     graph::{Tier, Transit},
     paths::{IndexedPath, Relaxed, fastest},
     policy::Class,
@@ -14,26 +16,14 @@ use super::{
     HOLD, Router,
     link_costs::{link_costs, ms},
     path_forecasts, pins, selection,
+    ways::{Way, targets, ways},
 };
 
 /// Most path changes in an explanation.
 const MAX_MOVES: usize = 16;
 
 impl Router {
-    /// The path from `at` to a stream's origin by the present tables, as nodes without `at`; `None`
-    /// if there is no path.
-    pub fn path(
-        &self,
-        class: u8,
-        at: &NodeId,
-        origin: &NodeId,
-        attached: &[NodeId],
-    ) -> Option<Vec<NodeId>> {
-        let candidates = candidates(self, class, at, origin, attached);
-        candidates.into_iter().next().map(|best| best.nodes)
-    }
-
-    /// The nets of that [`path`](Router::path).
+    /// The nets of the [`path`](Router::path).
     pub fn path_nets(
         &self,
         class: u8,
@@ -73,7 +63,7 @@ fn explain(
 ) -> Explained {
     let policy = router.classes.get(class).cloned().unwrap_or_default();
     let mut ruled_out: Vec<RuledOut> = Vec::new();
-    let mut passed_over_pins = Vec::new();
+    let (pins, mut passed_over_pins) = (pins::all(&router.network), Vec::new());
     // The derived paths of an edge are explained by those of its best relay.
     let uplink = router.tables.best_uplink(at);
     let start = uplink.map_or(at, |it| &it.hop.node);
@@ -87,10 +77,17 @@ fn explain(
                 ruled_out.push(found);
             }
         }
-        let ends = (at.clone(), relay.clone());
-        let pin = router.network.overrides.pins.get(&ends);
-        passed_over_pins
-            .extend(pin.and_then(|nodes| pin_passed_over(router, class, at, relay, nodes)));
+        let mut starts = [
+            Some(at),
+            router.network.member(at).and_then(|it| it.best.as_ref()),
+        ]
+        .into_iter()
+        .flatten();
+        if let Some(((at, _), nodes)) =
+            starts.find_map(|at| pins.get_key_value(&(at.clone(), relay.clone())))
+        {
+            passed_over_pins.extend(pin_passed_over(router, class, at, relay, nodes));
+        }
     }
     let is_between = |s: &&Switch| {
         s.class == class && s.from == *start && (s.to == *origin || attached.contains(&s.to))
@@ -116,14 +113,6 @@ fn explain(
     }
 }
 
-/// The relays at which a path to the origin may end.
-fn targets<'a>(origin: &'a NodeId, attached: &'a [NodeId]) -> &'a [NodeId] {
-    match attached {
-        [] => std::slice::from_ref(origin),
-        attached => attached,
-    }
-}
-
 /// The paths in the node's table, best first.
 fn candidates(
     router: &Router,
@@ -132,82 +121,58 @@ fn candidates(
     origin: &NodeId,
     attached: &[NodeId],
 ) -> Vec<Candidate> {
-    let local = || Candidate {
-        nodes: vec![origin.clone()],
-        rank: Rank::Local,
-        cost_ms: 0.0,
-        delay_ms: 0.0,
-        jitter_ms: 0.0,
-        operator_ms: 0.0,
-        standby_ms: 0.0,
-        links: Vec::new(),
-        not_taken: None,
+    let mut references = BTreeMap::new();
+    let describe = |Way {
+                        nodes,
+                        relay,
+                        attachment_us,
+                        path,
+                        ..
+                    }| {
+        let links = path.map_or(Vec::new(), |path| link_costs(&router.network, at, &path));
+        let total = Terms::along(links.iter().map(|(_, terms)| *terms));
+        let half_trips = links.iter().fold(0.0, |sum, (link, _)| sum + link.delay_ms);
+        // The offset between the clocks of both ends is the same on all paths between them.
+        let (delay_ms, raw_us) = *references
+            .entry(relay)
+            .or_insert((half_trips, total.raw_delay));
+        let delay_ms = (delay_ms + ms(total.raw_delay - raw_us)).max(0.0);
+        let beside_delay = total.jitter + total.repair + total.hop + total.operator;
+        Candidate {
+            nodes,
+            rank: if links.is_empty() {
+                Rank::Local
+            } else {
+                Rank::Primary
+            },
+            cost_ms: delay_ms + ms(beside_delay + attachment_us as i64),
+            delay_ms,
+            jitter_ms: ms(total.jitter),
+            operator_ms: ms(total.operator),
+            standby_ms: ms(attachment_us as i64),
+            links: links.into_iter().map(|(link, _)| link).collect(),
+            not_taken: None,
+        }
     };
-    // With the costs by which nodes choose: those of their tables, which are renewed after clear changes only.
-    let mut candidates: Vec<(u64, Candidate)> = Vec::new();
-    if at == origin {
-        candidates.push((0, local()));
-    }
-    let table = router.table_to(at, targets(origin, attached));
-    let paths_to = |relay| table.as_ref()?.paths_of_class(class)?.get(relay);
-    let best = attached
-        .first()
-        .and_then(paths_to)
-        .and_then(|it| it.first());
-    let priced_us = best
-        .filter(|_| router.network.is_priced)
-        .map_or(0, |it| it.cost_us);
-    for (rank, relay) in targets(origin, attached).iter().enumerate() {
-        let attachment_us = attachment_us(rank, priced_us);
-        if relay == at && at != origin {
-            let local = Candidate {
-                cost_ms: ms(attachment_us as i64),
-                standby_ms: ms(attachment_us as i64),
-                ..local()
-            };
-            candidates.push((attachment_us, local));
-        }
-        let paths = paths_to(relay);
-        let mut reference = None;
-        for (place, path) in paths.into_iter().flatten().enumerate() {
-            let mut nodes: Vec<NodeId> = path.hops.iter().map(|h| h.node.clone()).collect();
-            if relay != origin {
-                nodes.push(origin.clone());
-            }
-            let links = link_costs(&router.network, at, path);
-            let total = Terms::along(links.iter().map(|(_, terms)| *terms));
-            let half_trips: f64 = links.iter().map(|(link, _)| link.delay_ms).sum();
-            // The offset between the clocks of both ends is the same on all paths between them.
-            let (delay_ms, raw_us) = *reference.get_or_insert((half_trips, total.raw_delay));
-            let delay_ms = (delay_ms + ms(total.raw_delay - raw_us)).max(0.0);
-            let beside_delay = total.jitter + total.repair + total.hop + total.operator;
-            let candidate = Candidate {
-                nodes,
-                rank: if place == 0 {
-                    Rank::Primary
-                } else {
-                    Rank::Backup
-                },
-                cost_ms: delay_ms + ms(beside_delay + attachment_us as i64),
-                delay_ms,
-                jitter_ms: ms(total.jitter),
-                operator_ms: ms(total.operator),
-                standby_ms: ms(attachment_us as i64),
-                links: links.into_iter().map(|(link, _)| link).collect(),
-                not_taken: None,
-            };
-            candidates.push((path.cost_us.saturating_add(attachment_us), candidate));
-        }
-    }
-    candidates.sort_by_key(|(cost_us, _)| *cost_us);
-    let mut candidates: Vec<Candidate> = candidates.into_iter().map(|(_, c)| c).collect();
+    let mut candidates = Vec::from_iter(
+        ways(router, class, at, origin, attached)
+            .into_iter()
+            .map(describe),
+    );
     let best = candidates.first().map_or(0.0, |c| c.cost_ms);
     for candidate in candidates.iter_mut().skip(1) {
         // As the costs are shown.
         let more = tenths(candidate.cost_ms) - tenths(best);
-        candidate.not_taken = Some(match more >= 0.05 {
-            true => format!("{more:.1} ms slower"),
-            false => "another path is preferred; see the excluded paths".to_owned(),
+        if candidate.rank == Rank::Primary {
+            candidate.rank = Rank::Backup;
+        }
+        candidate.not_taken = Some(match more {
+            0.05.. => format!("{more:.1} ms slower"),
+            -0.05.. => "no faster".to_owned(),
+            _ => format!(
+                "{:.1} ms faster, but the primary is pinned, cheaper, or kept until the gain is clear",
+                -more
+            ),
         });
     }
     candidates

@@ -15,7 +15,7 @@
 //!   large backbone.
 //! * With prices: `link_plan`: a link's predicted quality. `tariffs`: what nets cost. `branches`: neighbours whose paths are
 //!   paid for. `path_forecasts`: what explanations say of these.
-//! * `table`: a node's route table. `explain`, `link_costs`: why a path is used. `usual_rtt`: what a link's round
+//! * `table`: a node's route table. `ways`: the paths that nodes choose from it. `explain`, `link_costs`: why a path is used. `usual_rtt`: what a link's round
 //!   trip usually is.
 
 mod branches;
@@ -37,6 +37,7 @@ mod selection;
 mod table;
 mod tariffs;
 mod usual_rtt;
+mod ways;
 
 use std::{
     borrow::Cow,
@@ -44,7 +45,7 @@ use std::{
     time::Duration,
 };
 
-use longspan_api::{LinkMetrics, Switch};
+use longspan_api::{LinkMetrics, Scope, Switch};
 use longspan_proto::{ids::NodeId, time::Time};
 use longspan_topology::policy::{Class, Classes, TooManyClasses};
 
@@ -154,8 +155,8 @@ impl Router {
     }
 
     /// Whether the path from `from` over `nodes`, the destination last, can be pinned at present.
-    pub fn check_pin(&self, from: &NodeId, nodes: &[NodeId]) -> Result<(), PinRefused> {
-        pins::check(&self.network, from, nodes)
+    pub fn check_pin(&self, from: &Scope, nodes: &[Scope]) -> Result<(), PinRefused> {
+        pins::check_any(&self.network, from, nodes)
     }
 
     /// The number of a policy class, which stands in rooms' records and tickets. The paths of a new

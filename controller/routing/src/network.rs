@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use longspan_api::LinkMetrics;
+use longspan_api::{LinkMetrics, Scope};
 use longspan_proto::{
     ids::{Net, NodeId},
     time::Time,
@@ -199,7 +199,15 @@ impl Network {
     /// Sets the members. Returns the old graph if this needs a new one.
     pub fn set_members(&mut self, members: &[Member]) -> Option<Graph> {
         // Only the graph has pinned paths.
-        let pinned: BTreeSet<&NodeId> = self.overrides.pins.keys().map(|it| &it.0).collect();
+        let pinned = self
+            .overrides
+            .pins
+            .keys()
+            .filter_map(|(from, _)| match from {
+                Scope::Node(id) => Some(id),
+                Scope::Region(_) => None,
+            });
+        let pinned = BTreeSet::from_iter(pinned);
         let mut before = std::mem::take(&mut self.members);
         self.members.reserve(members.len());
         let (mut nodes, mut is_same) = (Vec::new(), true);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use longspan_api::Scope;
 use longspan_proto::ids::{Net, NodeId, Region};
 pub use longspan_topology::cost::CostOverride;
 
@@ -17,10 +18,10 @@ pub struct Overrides {
     /// nets. If both exist, a cordon in either applies, and otherwise the values with the net take
     /// precedence.
     pub links: BTreeMap<(NodeId, NodeId, Option<Net>), LinkOverride>,
-    /// Pinned paths by (from, to), as the nodes after `from`, `to` the last. Check them with
+    /// Pinned paths by (from, to), as the nodes after `from`, `to` the last. A region stands for its relays. Check them with
     /// [`Router::check_pin`](super::Router::check_pin) before storing. A pin that becomes unusable
     /// is ignored, and `explain` shows the reason.
-    pub pins: BTreeMap<(NodeId, NodeId), Vec<NodeId>>,
+    pub pins: BTreeMap<(Scope, Scope), Vec<Scope>>,
     /// The terms of nets. A link's own price takes precedence.
     pub tariffs: BTreeMap<Net, Tariff>,
     /// The nodes' regions, if there are tariffs.

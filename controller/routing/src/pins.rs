@@ -2,13 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longspan_proto::ids::NodeId;
+use longspan_api::Scope;
+use longspan_proto::ids::{NodeId, Region};
 use longspan_topology::{
     graph::Graph,
     paths::{IndexedPath, MAX_INTERMEDIATES, Paths},
 };
 
 use super::{NodeOverride, network::Network};
+
+/// The combinations of relays that are tried in the regions that a pin crosses.
+const MAX_TRIED: usize = 256;
 
 /// Why a path cannot be pinned.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -17,7 +21,13 @@ pub enum PinRefused {
     #[error("the pinned path from {from} has no destination")]
     Empty {
         /// Its beginning.
-        from: NodeId,
+        from: Scope,
+    },
+    /// It names a region without relays.
+    #[error("region {region} has no relay")]
+    NoRelay {
+        /// That region.
+        region: Region,
     },
     /// It crosses too many relays.
     #[error("the path crosses {crossed} relays; the limit is {limit}")]
@@ -69,7 +79,9 @@ pub enum PinRefused {
 /// Checks whether a path is usable by the present reports, and so can be pinned.
 pub(super) fn check(network: &Network, from: &NodeId, nodes: &[NodeId]) -> Result<(), PinRefused> {
     let Some((_, crossed)) = nodes.split_last() else {
-        return Err(PinRefused::Empty { from: from.clone() });
+        return Err(PinRefused::Empty {
+            from: from.clone().into(),
+        });
     };
     if crossed.len() > MAX_INTERMEDIATES {
         return Err(PinRefused::TooLong {
@@ -108,22 +120,113 @@ pub(super) fn check(network: &Network, from: &NodeId, nodes: &[NodeId]) -> Resul
     Ok(())
 }
 
+/// A node, or the relays of a region.
+fn members<'a>(network: &'a Network, scope: &'a Scope) -> Result<Vec<&'a NodeId>, PinRefused> {
+    let region = match scope {
+        Scope::Node(id) => return Ok(vec![id]),
+        Scope::Region(region) => region,
+    };
+    let graph = &network.mesh.graph;
+    let is_there = |id: &&NodeId| network.member(id).is_some_and(|it| it.region == *region);
+    let relays = Vec::from_iter(graph.names()[..graph.relay_count()].iter().filter(is_there));
+    match relays.is_empty() {
+        true => Err(PinRefused::NoRelay {
+            region: region.clone(),
+        }),
+        false => Ok(relays),
+    }
+}
+
+/// Paths between single nodes by their ends, each as the nodes after the first.
+type NodePaths = BTreeMap<(NodeId, NodeId), Vec<NodeId>>;
+
+/// The paths that a pin stands for. Each crosses a region at a relay with which it is usable, if there is one.
+fn expand(network: &Network, from: &Scope, nodes: &[Scope]) -> Result<NodePaths, PinRefused> {
+    let Some((to, crossed)) = nodes.split_last() else {
+        return Err(PinRefused::Empty { from: from.clone() });
+    };
+    let crossed = crossed.iter().map(|scope| members(network, scope));
+    let (crossed, ends) = (
+        crossed.collect::<Result<Vec<_>, _>>()?,
+        members(network, to)?,
+    );
+    let combinations = crossed.iter().map(Vec::len).fold(1, usize::saturating_mul);
+    let mut paths = NodePaths::new();
+    // Each receiver begins with another combination, so that the relays of a region share the load.
+    for (first, start) in members(network, from)?.into_iter().enumerate() {
+        for &end in &ends {
+            let path = |mut number: usize| {
+                let relays = crossed.iter().map(|relays| {
+                    let relay = relays[number % relays.len()];
+                    number /= relays.len();
+                    relay
+                });
+                Vec::from_iter(relays.chain([end]).cloned())
+            };
+            let mut tried = (first..first + combinations.min(MAX_TRIED)).map(path);
+            let usable = tried.find(|path| check(network, start, path).is_ok());
+            paths.insert(
+                (start.clone(), end.clone()),
+                usable.unwrap_or_else(|| path(first)),
+            );
+        }
+    }
+    Ok(paths)
+}
+
+/// Checks whether a pin stands for at least one usable path.
+pub(super) fn check_any(
+    network: &Network,
+    from: &Scope,
+    nodes: &[Scope],
+) -> Result<(), PinRefused> {
+    let paths = expand(network, from, nodes)?;
+    let checked = paths
+        .iter()
+        .map(|((from, _), nodes)| check(network, from, nodes));
+    checked.reduce(Result::or).unwrap_or(Ok(()))
+}
+
+/// The paths of all pins, usable or not. That of a node replaces that of its region.
+pub(super) fn all(network: &Network) -> NodePaths {
+    let pins = network.overrides.pins.iter();
+    let expanded = pins.flat_map(|((from, _), nodes)| expand(network, from, nodes));
+    expanded.flatten().collect()
+}
+
 /// The pinned paths that are usable by the present reports: the relays between their ends, by the numbers of those.
 pub(super) type Pins = BTreeMap<(usize, usize), Vec<u16>>;
 
+/// A relay has one upstream for each track. So each relay on a pinned path takes the rest of it, and so do their edges.
 pub(super) fn usable(network: &Network) -> Pins {
     let graph = &network.mesh.graph;
-    let pins = network.overrides.pins.iter();
-    let usable = pins.filter_map(|((from, to), nodes)| {
+    let mut paths = all(network);
+    paths.retain(|(from, _), nodes| check(network, from, nodes).is_ok());
+    for ((_, to), nodes) in paths.clone() {
+        for (at, relay) in nodes.iter().enumerate().filter(|(_, it)| **it != to) {
+            let rest = || nodes[at + 1..].to_vec();
+            paths
+                .entry((relay.clone(), to.clone()))
+                .or_insert_with(rest);
+        }
+    }
+    for ((relay, to), nodes) in paths.clone() {
+        let best = |edge: &NodeId| network.member(edge)?.best.as_ref();
+        let edges = graph.names()[graph.relay_count()..].iter();
+        for edge in edges.filter(|edge| best(edge) == Some(&relay)) {
+            let whole = Vec::from_iter([&relay].into_iter().chain(&nodes).cloned());
+            if check(network, edge, &whole).is_ok() {
+                paths.entry((edge.clone(), to.clone())).or_insert(whole);
+            }
+        }
+    }
+    let numbered = paths.iter().filter_map(|((from, to), nodes)| {
         let ends = (graph.number(from)?, graph.number(to)?);
-        check(network, from, nodes).ok()?;
-        let (last, crossed) = nodes.split_last()?;
-        let relays = crossed
-            .iter()
-            .map(|node| u16::try_from(graph.number(node)?).ok());
-        (last == to).then_some((ends, relays.collect::<Option<_>>()?))
+        let crossed = nodes.split_last()?.1.iter();
+        let relays = crossed.map(|node| u16::try_from(graph.number(node)?).ok());
+        Some((ends, relays.collect::<Option<_>>()?))
     });
-    usable.collect()
+    numbered.collect()
 }
 
 /// Those whose relays a class allows.

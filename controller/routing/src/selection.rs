@@ -220,7 +220,7 @@ impl Selection {
                 });
             }
             primary.path = path;
-            self.entries[at] = table_entry(pair, path, from, to, &mut backups);
+            self.entries[at] = table_entry(pair, path, verdict, (from, to), &mut backups);
         }
         is_held
     }
@@ -350,15 +350,17 @@ fn select_primary(
 fn table_entry(
     pair: &Pair,
     primary: Option<IndexedPath>,
-    from: usize,
-    to: usize,
+    verdict: Verdict,
+    (from, to): (usize, usize),
     backups: &mut Backups<'_>,
 ) -> TableEntry {
     let Some(primary) = primary else {
         return TableEntry::default();
     };
     let backup = backups.of(&primary, from, to);
-    let cost = pair.table_cost_us(&primary);
+    // With its own cost, a long pinned path would lose to one that ends at the origin's standby relay.
+    let counts_as_best = verdict == Verdict::Pinned && pair.best.is_some();
+    let cost = pair.table_cost_us(if counts_as_best { &pair.best } else { &primary });
     // Nodes order paths by cost. A primary path that hysteresis keeps or an operator pinned may be
     // slower than its backup, so the backup gets at least the same cost.
     let backup = backup.map(|path| {

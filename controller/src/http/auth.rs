@@ -182,8 +182,12 @@ impl Deref for Call {
 }
 
 impl Call {
+    pub fn role(&self) -> &str {
+        self.principal.role()
+    }
+
     pub fn is_administrator(&self) -> bool {
-        ADMINISTER.contains(&self.principal.role())
+        ADMINISTER.contains(&self.role())
     }
 
     /// The only tenant that the caller may access; none: any.

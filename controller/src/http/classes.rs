@@ -33,8 +33,14 @@ pub async fn list_classes(
     let scope = archive::Query::of(app.tenant_filter(tenant)?.as_ref(), room.as_ref());
     let (services, period) = (app.services()?, (query.from_ms, query.to_ms));
     let (classes, after, limit) = (&services.classes, paging.after.as_deref(), paging.limit()?);
-    Ok(Json(match query.impaired {
-        Some(true) => classes.list_impaired(scope, period, after, limit).await?,
+    Ok(Json(match (query.impaired, query.search) {
+        (Some(true), Some(_)) => {
+            return Err(Failure::bad("impaired and search are mutually exclusive"));
+        }
+        (_, Some(text)) => {
+            Box::pin(services.search_classes((scope, period), &text, after, limit)).await?
+        }
+        (Some(true), None) => classes.list_impaired(scope, period, after, limit).await?,
         _ => classes.list(scope, period, after, limit).await?,
     }))
 }

@@ -26,6 +26,7 @@ use longspan_core::diagnosis::{
     link_history::{Ends, Points},
 };
 
+use longspan_api::text::listed;
 use longspan_platform::{
     erasures::Scope,
     telemetry::{Coverage, GONE},
@@ -128,14 +129,25 @@ pub async fn diagnose_room(
         _ => None,
     }));
     served.retain(|node| coverage.iter().all(|it| *it.node.id != **node));
-    missing.extend(served.into_iter().map(|node| MissingRecords {
-        node,
+    missing.extend(served.iter().map(|node| MissingRecords {
+        node: node.clone(),
         reason: GONE.into(),
     }));
     let diagnose = move || diagnose(&records, filter.from_ms..to_ms, query.member.as_deref());
-    let diagnosis = tokio::task::spawn_blocking(diagnose)
+    let mut diagnosis = tokio::task::spawn_blocking(diagnose)
         .await
         .map_err(Failure::unavailable)?;
+    // Those who were hit most are the ones without records.
+    if !served.is_empty() {
+        diagnosis.summary = format!(
+            "Down or removed: {}. Users there are not counted. {}",
+            listed(&served),
+            diagnosis.summary
+        );
+        if diagnosis.cause == longspan_api::Cause::None {
+            diagnosis.cause = longspan_api::Cause::NoRecords;
+        }
+    }
     Ok(Json(Diagnosis {
         missing,
         ..diagnosis

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use axum::Json;
 use longspan_api::{
-    ApiRole, ApiToken, ApiTokenRequest, Applied, BindRequest, CredentialPath, KeySettings,
-    NewSigningKey, PageQuery, RevokeRequest, Revoked, SigningKey, SigningKeyRequest, TenantFilter,
+    ApiRole, ApiToken, ApiTokenRequest, Applied, BindRequest, CredentialPath, Identity,
+    KeySettings, NewSigningKey, PageQuery, RevokeRequest, Revoked, SigningKey, SigningKeyRequest,
+    TenantFilter,
 };
 use longspan_proto::ids::NodeId;
 
@@ -204,5 +205,14 @@ pub async fn revoke_api_token(
     Ok(Json(Revoked {
         id: path.id,
         revoked: true,
+    }))
+}
+
+/// Get the role and the tenant of the request's token
+#[utoipa::path(get, path = "/me", responses((status = OK, body = Identity)))]
+pub async fn get_identity(app: Call) -> Reply<Identity> {
+    Ok(Json(Identity {
+        role: app.role().to_owned(),
+        tenant: app.own_tenant().map(ToString::to_string),
     }))
 }

@@ -380,6 +380,7 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
             tokens::list_join_tokens => READ,
             tokens::create_join_token => ADMINISTER,
             tokens::revoke_join_token => ADMINISTER,
+            keys::get_identity => READ_TENANT,
             keys::list_api_tokens => ADMINISTER,
             keys::create_api_token => ADMINISTER,
             keys::revoke_api_token => ADMINISTER,
@@ -395,6 +396,9 @@ fn operations() -> Vec<(&'static str, OpenApiRouter<App>)> {
         ("activity", all![
             problems::list_problems => READ,
             problems::list_problem_history => READ,
+            problems::get_problem_webhook => ADMINISTER,
+            problems::set_problem_webhook => ADMINISTER,
+            problems::remove_problem_webhook => ADMINISTER,
             overrides::list_overrides => READ,
             limits::list_limits => MONITOR,
             capacity::get_capacity => MONITOR,

@@ -1,7 +1,7 @@
 //! Nodes and their membership in the backbone.
 
 use axum::{Json, http::StatusCode};
-use longspan_api::{self as api, Change, Node, NodePath, PageQuery};
+use longspan_api::{self as api, Change, Node, NodePath, PageQuery, Scope, ScopePath};
 use longspan_proto::ids::NodeId;
 
 use super::{
@@ -9,6 +9,7 @@ use super::{
     auth::Call,
     discovery::is_running_controller,
     input::{Body, Path, parsed},
+    overrides::remove_naming,
     page::Paging,
 };
 use crate::driver::Message;
@@ -61,14 +62,44 @@ pub async fn unrevoke_node(app: Call, node: Path<NodePath>, body: Request) -> Re
     change(&app, &node, MembershipAction::Unrevoke, body).await
 }
 
-/// Remove a node or a controller that is down
+/// Remove a node or a controller that is down, or a region whose nodes are removed
 ///
-/// A node's certificates are revoked too. An edge that has the only copy of recordings or slides is refused without `force`.
-#[utoipa::path(post, path = "/nodes/{id}/remove", params(NodePath),
+/// A node's certificates are revoked too, and the overrides that name it are removed. An edge that has the only copy of
+/// recordings or slides is refused without `force`. Of a region only its overrides remain to be removed.
+#[utoipa::path(post, path = "/nodes/{id}/remove", params(ScopePath),
     request_body = api::MembershipRequest, responses((status = OK, body = Change)))]
-pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Reply<Change> {
+pub async fn remove_node(
+    app: Call,
+    Path(ScopePath { id }): Path<ScopePath>,
+    body: Request,
+) -> Reply<Change> {
+    let author = app.reason_and_owner(&body.0.reason, body.0.owner.as_deref())?;
+    let (scope, dry_run) = (parsed(&id)?, body.0.dry_run);
+    let Json(mut change) = match &scope {
+        Scope::Node(_) => remove_member(&app, NodePath { id }, body).await?,
+        Scope::Region(region) => {
+            let mut nodes = app.inspect(query::view_members).await?.into_iter();
+            if let Some(node) = nodes.find(|it| *it.info.region == **region) {
+                let why = format!(
+                    "{} is still in region {region}; longspan node retire removes both",
+                    node.info.id
+                );
+                return Err(RequestError::Refused(why).into());
+            }
+            Json(Change {
+                target: format!("region {region}"),
+                changed: false,
+                impact: None,
+            })
+        }
+    };
+    change.changed |= !dry_run && remove_naming(&app, scope, author).await?;
+    Ok(Json(change))
+}
+
+async fn remove_member(app: &Call, node: NodePath, body: Request) -> Reply<Change> {
     let (services, id) = (app.services()?, parsed(&node.id)?);
-    if is_running_controller(&app, &node.id).await? {
+    if is_running_controller(app, &node.id).await? {
         let why = format!("{} is a running controller: stop it first", node.id);
         return Err(RequestError::Refused(why).into());
     }
@@ -82,7 +113,7 @@ pub async fn remove_node(app: Call, node: Path<NodePath>, body: Request) -> Repl
     }
     let author = app.author(Some(&body.0.reason), body.0.owner.as_deref())?;
     let is_forced = body.0.force && !body.0.dry_run;
-    let removed = change(&app, &node, MembershipAction::Remove, body).await;
+    let removed = change(app, &node, MembershipAction::Remove, body).await;
     // A file can outlast its controller's membership, as when the leader fails between these two steps.
     let is_gone = (removed.as_ref().err()).is_none_or(|why| why.status == StatusCode::NOT_FOUND);
     if is_forced && is_gone && services.database.forget(&id, &author).await? {

@@ -203,13 +203,9 @@ async fn link(
     action: OverrideAction,
     body: LinkRequest,
 ) -> Outcome {
-    let ends = [parsed(&ends.from)?, parsed(&ends.to)?];
-    let [from, to] = app
-        .inspect(|state| ends.map(|end| query::resolve(state, end)))
-        .await?;
     let target = target(Link {
-        from,
-        to,
+        from: scope(app, &ends.from).await?,
+        to: scope(app, &ends.to).await?,
         net: body.net.as_deref().map(parsed).transpose()?,
     });
     if !matches!(target, Target::Cost(_)) && body.added_ms.or(body.factor).is_some() {
@@ -224,17 +220,19 @@ async fn link(
     submit(app, request, body.dry_run).await
 }
 
-/// Pin the path from a node to a relay
+/// Pin the path over which a node or region receives from a relay or region
 #[utoipa::path(post, path = "/routes/pin",
     request_body = PinRequest, responses((status = OK, body = OverrideResult)))]
 pub async fn pin_route(app: Call, Body(body): Body<PinRequest>) -> Outcome {
     within("the length of via", body.via.len(), 0..=MAX_PIN - 1)?;
-    let nodes = body.via.iter().chain([&body.to]).map(|node| parsed(node));
-    let nodes = nodes.collect::<Result<_, _>>()?;
+    let mut nodes = Vec::new();
+    for name in body.via.iter().chain([&body.to]) {
+        nodes.push(scope(&app, name).await?);
+    }
     route(&app, Set(OverrideKind::Pin { nodes }), body).await
 }
 
-/// Unpin the path from a node to a relay
+/// Unpin a path
 #[utoipa::path(post, path = "/routes/unpin",
     request_body = PinRequest, responses((status = OK, body = OverrideResult)))]
 pub async fn unpin_route(app: Call, Body(body): Body<PinRequest>) -> Outcome {
@@ -242,10 +240,32 @@ pub async fn unpin_route(app: Call, Body(body): Body<PinRequest>) -> Outcome {
 }
 
 async fn route(app: &Call, action: OverrideAction, body: PinRequest) -> Outcome {
-    let target = Target::Pin(parsed(&body.from)?, parsed(&body.to)?);
+    let target = Target::Pin(scope(app, &body.from).await?, scope(app, &body.to).await?);
     let author = author(app, body.reason, body.owner, body.dry_run)?;
     let request = request(target, action, author, body.ttl_s, body.force)?;
     submit(app, request, body.dry_run).await
+}
+
+/// The node of that name, or else the region.
+async fn scope(app: &Call, name: &str) -> Result<Scope, Failure> {
+    let named = parsed(name)?;
+    app.inspect(|state| query::resolve(state, named)).await
+}
+
+/// Removes the overrides that name a node or a region. Returns whether there were any.
+pub(super) async fn remove_naming(
+    app: &Call,
+    scope: Scope,
+    author: (String, String),
+) -> Result<bool, Failure> {
+    let targets = app
+        .inspect(move |state| query::overrides_naming(state, &scope))
+        .await?;
+    for target in &targets {
+        let request = request(target.clone(), Clear, author.clone(), None, false)?;
+        app.services()?.routing.set_override(request).await?;
+    }
+    Ok(!targets.is_empty())
 }
 
 /// A dry run is not audited, so it needs no reason.

@@ -1,13 +1,22 @@
-//! The list of problems, and its history.
+//! The list of problems, its history, and its webhook.
 
 use std::time::Duration;
 
 use axum::Json;
-use longspan_api::{PageQuery, Problem, ProblemCause, ProblemHistoryQuery, ProblemsQuery};
+use longspan_api::{
+    PageQuery, Problem, ProblemCause, ProblemHistoryQuery, ProblemWebhook, ProblemWebhookRequest,
+    ProblemsQuery, RemoveProblemWebhookRequest,
+};
 use longspan_store::archive;
 use tokio::time::sleep;
 
-use super::{App, Reply, auth::Call, discovery::controllers, input::Query, page::Paging};
+use super::{
+    App, Failure, Reply,
+    auth::Call,
+    discovery::controllers,
+    input::{Body, Query},
+    page::Paging,
+};
 
 /// How often the leader's services and the other controllers are checked, and how often it is checked whether this one leads.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(15);
@@ -58,6 +67,46 @@ pub async fn list_problem_history(
             .problems
             .history(query, limit, |it| may_see(&app, it))
             .await?,
+    ))
+}
+
+/// Get the problem webhook
+#[utoipa::path(get, path = "/problem-webhook", responses((status = OK, body = ProblemWebhook)))]
+pub async fn get_problem_webhook(app: Call) -> Reply<ProblemWebhook> {
+    let webhook = app.services()?.problems.webhook.get().await?;
+    webhook
+        .map(Json)
+        .ok_or_else(|| Failure::not_found("no problem webhook is set"))
+}
+
+/// Set the problem webhook
+///
+/// The leader posts to it when a warning or a critical problem begins, worsens or ends. Only this response has the secret.
+#[utoipa::path(post, path = "/problem-webhook", request_body = ProblemWebhookRequest, responses((status = OK, body = ProblemWebhook)))]
+pub async fn set_problem_webhook(
+    app: Call,
+    Body(body): Body<ProblemWebhookRequest>,
+) -> Reply<ProblemWebhook> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    Ok(Json(
+        app.services()?
+            .problems
+            .webhook
+            .set(&body.url, &author)
+            .await?,
+    ))
+}
+
+/// Remove the problem webhook
+#[utoipa::path(post, path = "/problem-webhook/remove", request_body = RemoveProblemWebhookRequest,
+    responses((status = OK, body = ProblemWebhook)))]
+pub async fn remove_problem_webhook(
+    app: Call,
+    Body(body): Body<RemoveProblemWebhookRequest>,
+) -> Reply<ProblemWebhook> {
+    let author = app.author(body.reason.as_deref(), body.owner.as_deref())?;
+    Ok(Json(
+        app.services()?.problems.webhook.remove(&author).await?,
     ))
 }
 

@@ -113,6 +113,7 @@ fn script() -> Vec<(&'static str, Value)> {
         ("/join-tokens", north(json!({"role": "edge", "region": "ap-east-1"})), "/join-tokens/$/revoke", json!({})),
         ("/webhooks", north(json!({"url": "http://127.0.0.1:1/"})), "/webhooks/$/remove", json!({})),
         ("/auth-webhooks", json!({"url": "http://127.0.0.1:1/"}), "/auth-webhooks/remove", json!({})),
+        ("/problem-webhook", json!({"url": "http://127.0.0.1:1/"}), "/problem-webhook/remove", json!({})),
         ("/cdns", north(json!({"url": "http://127.0.0.1:1"})), "/cdns/remove", north(json!({}))),
         ("/tariffs/internet", json!({"price": 0.1}), "/tariffs/internet/remove", json!({})),
         ("/recording-stores", store, "/recording-stores/s3/remove", json!({})),

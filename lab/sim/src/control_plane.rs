@@ -324,13 +324,20 @@ impl World {
             force: false,
             both: false,
         };
+        self.ask_for_override(&change);
+    }
+
+    /// Returns whether the leader has accepted it.
+    pub(crate) fn ask_for_override(&mut self, change: &OverrideRequest) -> bool {
         let plan = self
             .leader_state()
-            .map(|state| query::plan_override(state, &change));
-        if let Some(Ok(Some(plan))) = plan {
-            self.transact(|tx| Collections::detached().write(tx, &plan))
-                .expect("a valid plan");
-        }
+            .map(|state| query::plan_override(state, change));
+        let Some(Ok(Some(plan))) = plan else {
+            return false;
+        };
+        self.transact(|tx| Collections::detached().write(tx, &plan))
+            .expect("a valid plan");
+        true
     }
 
     /// The controller that leads and can work.

@@ -9,6 +9,7 @@
 //!   plan that fails.
 //! * [`failover`]: measures single faults; [`stability`]: counts changes of paths while nothing fails;
 //!   [`diagnosis`]: checks that `room why` names a fault; [`degraded`]: counts late frames on links that are degraded.
+//! * [`previews`]: compares the dry run of each override with what then happens.
 //! * [`quic::Pair`]: two hosts on one link, for tests of congestion control.
 //! * [`storm`]: thousands of nodes reconnect to a new leader that is short of CPU time.
 //!
@@ -44,6 +45,7 @@ mod outgoing;
 mod packets;
 mod pipe;
 mod plan;
+pub mod previews;
 mod probing;
 mod queue;
 pub mod quic;

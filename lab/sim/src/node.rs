@@ -470,7 +470,9 @@ impl World {
         self.update_routes(node);
         if self.setup.has_logs && self.layout.is_edge(node) {
             let directory = self.nodes[node].directory.clone();
-            self.hub_input(node, autonomy::Input::Nodes(directory, self.attached(node)));
+            let mut attached = self.attached(node);
+            attached.sort_by_key(|relay| !self.is_linked(node, relay));
+            self.hub_input(node, autonomy::Input::Nodes(directory, attached));
             self.keep_calls(node);
         }
         self.with_session(node, |session, world| {

@@ -8,7 +8,7 @@ groups:
         expr: longspan_problem_classes and longspan_problems{severity="critical"} > 0
         labels: { severity: critical }
         annotations: &problem
-          summary: '{{ $labels.cause }}{{ with $labels.object }} at {{ . }}{{ end }}; classes hurt: {{ $value }}'
+          summary: '{{ $labels.cause }}{{ with $labels.object }}{{ if ne . $labels.cause }} at {{ . }}{{ end }}{{ end }}; classes hurt: {{ $value }}'
           description: Run `longspan status` for its classes and the next step.
           runbook: docs/operator/troubleshooting.md#an-alert-names-a-problem
 
@@ -90,15 +90,6 @@ groups:
           summary: Edge {{ or $labels.node $labels.instance }} has no valid public certificate
           description: Browsers and encoders reject its HTTPS and RTMPS. Replace the certificate, or drain the edge.
           runbook: docs/operator/troubleshooting.md#a-public-certificate-expires
-
-      - alert: LongspanDiskFailing
-        expr: longspan_log_disk_up == 0
-        for: 30s
-        labels: { severity: critical }
-        annotations:
-          summary: Relay {{ or $labels.node $labels.instance }} cannot write to its disk
-          description: Free at least 1 MB of disk space. `/readyz` on the relay shows the file and the error.
-          runbook: docs/operator/troubleshooting.md#a-relays-disk-is-full
 
       - alert: LongspanEdgeRejecting
         expr: sum by (instance, node, reason) (increase(longspan_rejected_total{reason=~"too_many_.*|unavailable"}[5m])) > 0

@@ -65,7 +65,6 @@ tests:
       - { series: 'longspan_leader{instance="c"}', values: '1x200' }
       - { series: 'longspan_config_age_seconds{instance="r"}', values: '0+15x200' }
       - { series: 'longspan_cert_expiry_seconds{instance="r"}', values: '400000-15x200' }
-      - { series: 'longspan_log_disk_up{instance="r"}', values: '0x200' }
       - { series: 'longspan_rejected_total{instance="e",reason="too_many_publishers"}', values: '0+1x200' }
       - { series: 'longspan_frames_dropped_total{instance="e",reason="viewer_lag"}', values: '0+60x200' }
     promql_expr_test:
@@ -73,7 +72,6 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="LongspanCertificateExpiresSoon"}', value: 1 }
-          - { labels: '{alertname="LongspanDiskFailing"}', value: 1 }
           - { labels: '{alertname="LongspanEdgeRejecting"}', value: 1 }
           - { labels: '{alertname="LongspanFramesDropped"}', value: 1 }
           - { labels: '{alertname="LongspanRoutesStale"}', value: 1 }

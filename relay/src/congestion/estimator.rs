@@ -482,8 +482,11 @@ impl Estimator {
                 let rate = (2.0 * self.peak.0).max(FIRST_TEST);
                 self.start(now, Kind::Search, rate, None);
             }
-            // One sample may have met a long burst of random loss.
-            Some(found) if self.loss.is_exceeded_by(sample) => {
+            // The samples may have met long bursts of random loss.
+            Some(found)
+                if self.loss.is_exceeded_by(sample)
+                    || self.loss.is_under_test() && !self.has_queue(self.queue) =>
+            {
                 self.start(now, Kind::Trouble, CRUISE * found.capacity, None);
             }
             // A queue that outlasts a reduction may be that of other senders. The next test tells.

@@ -244,9 +244,9 @@ impl Health {
         self.history.retain(|(at, _)| now <= *at + LOSS_WINDOW);
         let before = self.history.front().map_or(totals, |(_, counts)| *counts);
         let [data, probes] = [0, 1].map(|at| totals[at].since(before[at]));
-        let share = (data.lost + probes.lost) / (data.packets + probes.packets).max(1.0);
-        let share = (share - seen.reordered).clamp(0.0, 1.0);
-        let expected = share * probes.packets;
+        let declared = (data.lost + probes.lost) / (data.packets + probes.packets).max(1.0);
+        let expected = declared * probes.packets;
+        let share = (declared - seen.reordered).clamp(0.0, 1.0);
         let (share, is_random) = match seen.estimate.capacity {
             // What a bottleneck dropped before it was found makes no link lossy.
             Some(_) => (share, seen.estimate.random_loss >= LOSSY / 2.0),

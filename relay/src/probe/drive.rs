@@ -80,6 +80,9 @@ fn state_changed(shared: &Shared, peer: &Peer, event: Event, before: LinkState, 
         (_, true) => {
             tracing::debug!(peer = %peer.node, net = %peer.worker.net, ?event, "standby changed")
         }
+        (Event::Up, false) if before == LinkState::Suspect => {
+            tracing::debug!(peer = %peer.node, "link is no longer suspect")
+        }
         (Event::Suspect(_), false) if peer.need(now) > LinkUse::Backup => {
             log(peer, event);
             fallback::probe_others(shared, peer);

@@ -33,7 +33,14 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let (mut tasks, mut called) = (JoinSet::new(), HashMap::new());
     let nodes_changed = || {
         let directory = shared.directory.borrow().clone();
-        hub.handle(Input::Nodes(directory, shared.attached()));
+        let mut attached = shared.attached();
+        attached.sort_by_key(|relay| {
+            shared
+                .peers
+                .get(relay)
+                .is_none_or(|peer| peer.link.is_down())
+        });
+        hub.handle(Input::Nodes(directory, attached));
     };
     directory.mark_changed();
     if is_edge {

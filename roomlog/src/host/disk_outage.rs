@@ -5,6 +5,9 @@ use metrics::gauge;
 
 use super::{super::disk::DiskError, Host, stored_groups::StoredGroup};
 
+/// Of the node's warning, by which the leader lists the failure as a problem.
+const SUBJECT: &str = "room log";
+
 impl Host {
     /// A member that cannot write must not send. All members halt, so that others lead.
     pub(super) fn disk_failed(&mut self, error: &DiskError) {
@@ -19,6 +22,7 @@ impl Host {
         }
         self.disk_retry.failed(self.now());
         gauge!("longspan_log_disk_up").set(0.0);
+        self.node.set_warning(SUBJECT, Some(why.clone()));
         self.handle.set_disk_error(Some(why));
         self.publish_status();
     }
@@ -31,6 +35,7 @@ impl Host {
         if self.handle.failure().is_some() {
             let path = self.handle.path().display();
             tracing::info!("the room log {path} is writable again; resuming its replicas");
+            self.node.set_warning(SUBJECT, None);
             self.handle.set_disk_error(None);
         }
         self.replicas.clear();

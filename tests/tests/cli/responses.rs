@@ -196,7 +196,7 @@ fn paths_are_shown_in_the_direction_of_the_frames() {
         "from": "c", "origin": "a", "class": "", "budget_ms": 150, "attached": [], "hold_ms": 0,
         "candidates": [{"rank": "backup", "nodes": ["b", "a"], "cost_ms": 548.74, "delay_ms": 25, "jitter_ms": 2.74,
                         "operator_ms": 500, "standby_ms": 20, "legs": [leg("b", 0.25), leg("a", 0.5)]}],
-        "passed_over_pins": ["a pin is ignored"], "ruled_out": vec![ruled_out; 6],
+        "passed_over_pins": ["a pin is ignored"], "ruled_out": [ruled_out],
         "moves": [{"at_ms": 0, "class": 0, "from": "c", "to": "a", "before": ["a"], "after": [], "reason": "r"}],
     });
     let room =
@@ -220,7 +220,6 @@ fn paths_are_shown_in_the_direction_of_the_frames() {
             "b → c uses fragments: loss",
             "a pin is ignored",
             "excluded: a → d → c, 21 ms: d is cordoned; full",
-            "and 3 more; -o json lists all",
             "1970-01-01T00:00:00Z switched from a → c to no path: r",
         ],
     );

@@ -9,6 +9,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 mod degraded;
 mod diagnosis;
 mod nets;
+mod previews;
 mod random;
 mod scenarios;
 mod share;

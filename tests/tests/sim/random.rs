@@ -146,11 +146,12 @@ fn bans_hold_and_complete_attendance_is_true() {
 /// Edges that know different relays (161), claims that cross (166, 281), a store that fails during a claim (286, 372) or
 /// before an edge dies (893), a stream abroad that outlasts a later one (306) or only seems to (258), an edge that is
 /// listed before its relays (274), a viewer abroad whose leader has no store (904), an edge that asks abroad while its
-/// country restarts (906), and one that changes its registries when the border opens (1020, 1024).
+/// country restarts (906), one that restarts under a new leader (979), and one that changes its registries when the border
+/// opens (1020, 1024).
 #[test]
 fn classes_continue_through_rare_orders_of_faults() {
     for seed in share([
-        161, 166, 258, 274, 281, 286, 306, 372, 893, 904, 906, 1020, 1024,
+        161, 166, 258, 274, 281, 286, 306, 372, 893, 904, 906, 979, 1020, 1024, 1218, 1335, 1376,
     ]) {
         one(seed, Size::School);
     }

@@ -25,6 +25,7 @@ mod refused_messages;
 mod renditions;
 mod residency;
 pub mod restream;
+mod retire;
 mod revoke;
 mod roles;
 mod soak;

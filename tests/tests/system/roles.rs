@@ -38,6 +38,8 @@ const CONTROLLER: &[(&str, &str)] = &[
     (READ, "list_join_tokens list_overrides list_audit_records stream_events audit_residency"),
     (OPERATE, "cordon_node uncordon_node drain_node undrain_node revoke_node remove_node"),
     (READ, "get_outages list_problems list_problem_history"),
+    (ADMINISTER, "get_problem_webhook set_problem_webhook remove_problem_webhook"),
+    (READ_TENANT, "get_identity"),
     (MONITOR, "get_node_metrics"),
     (ADMINISTER, "accept_store recover_group"),
     (OPERATE, "hold_version release_version"),

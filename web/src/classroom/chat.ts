@@ -65,7 +65,7 @@ export class Chat {
     setControl(this.text, { disabled });
     this.text.placeholder = isMuted ? t("chatMutedYou") : disabled ? t("chatClosed") : group ? t("writeGroup", groupName(group)) : t("write");
     // A draft hides the placeholder.
-    const excess = this.text.value.trim().length - MAX_TEXT;
+    const excess = [...this.text.value.trim()].length - MAX_TEXT;
     update(byId("unsendable"), [disabled && this.text.value !== "" ? this.text.placeholder : excess > 0 && t("tooLong", excess)]);
     this.rule.ariaLabel = this.rule.title = isOpen ? t("closeChat") : t("openChat");
     this.rule.classList.toggle("on", !isOpen);
@@ -74,7 +74,7 @@ export class Chat {
 
   private async send(): Promise<void> {
     const text = this.text.value.trim();
-    if (!text || text.length > MAX_TEXT || this.text.disabled || this.text.readOnly) return;
+    if (!text || [...text].length > MAX_TEXT || this.text.disabled || this.text.readOnly) return;
     this.text.value = "";
     this.live.isFollowing = true;
     const { me, name, group } = this.lesson;

@@ -70,6 +70,12 @@ export class DeviceDialog {
   get isOpen(): boolean { return this.answer !== null; }
   focus(): void { this.dialog.focus(); }
 
+  /** Says what the others will get. A second camera has no microphone. */
+  explain(hint: "studioHint" | "mutedHint" | "secondHint"): void {
+    Object.assign(byId("studio-hint"), { textContent: t(hint) }).dataset.text = hint;
+    for (const id of ["mics", "music", "level"]) byId(id).parentElement?.toggleAttribute("hidden", hint === "secondHint");
+  }
+
   /** What the user chose; null: nothing. `sent` is what the page sends already. Only the user's own action `takesFocus`. */
   async open(title: Key, sent: Opened | null, takesFocus = true): Promise<Opened | null> {
     Object.assign(byId("studio-title"), { textContent: t(title) }).dataset.text = title;

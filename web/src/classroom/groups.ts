@@ -79,7 +79,7 @@ export class Groups {
       const mayJoin = room !== group?.room && allowed.some((it) => it.room === room);
       return h("li", { "data-key": room }, h("span", {}, groupName(listed)), h("span", { class: "members dim" }, members || t("nobody")), mayJoin && h("a", this.link(room), t("joinGroup")));
     });
-    updateKeyed(this.list, rows.length > 0 ? rows : [h("li", { class: "none" }, t("together"))]);
+    updateKeyed(this.list, rows.length > 0 ? [...rows, h("li", { class: "none" }, t("mainStageAlone"))] : [h("li", { class: "none" }, t("together"))]);
   }
 
   private link(room: string | null): { href: string; target: string } {

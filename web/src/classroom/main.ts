@@ -298,9 +298,11 @@ function withMedia(tile: Tile): StageTile {
   // Only the teacher is shown why another member's device is off.
   const seen = (state?: schema.DeviceState) => (state && state !== "on" && (isMine || !lesson.isTeacher) ? "off" : state);
   const isMuted = !lesson.group && schema.isMuted(lesson.state, member);
-  const { connection: reported } = schema.statusOf(lesson.state, member);
-  const quality = reported === "poor" || reported === "lost" ? reported : "good";
-  return { ...tile, ...(lesson.isTeacher && !isMine && tile.isLive && own.quality !== "lost" && { connection: quality }), media: { ...media, camera: seen(media.camera), microphone: isMuted ? "off" : seen(media.microphone) } };
+  const { connection: reported, generation } = schema.statusOf(lesson.state, member);
+  // The stream of a page that has crashed is listed for half a minute more.
+  const isGone = generation !== undefined && generation === lesson.streams.get(stream) && lesson.present.isWhole && !lesson.roster.has(member);
+  const quality = isGone ? "lost" : reported === "poor" || reported === "lost" ? reported : "good";
+  return { ...tile, ...(lesson.isTeacher && !isMine && tile.isLive && own.quality !== "lost" && { connection: quality }), media: { ...media, speaking: media.speaking && !isGone, camera: seen(media.camera), microphone: isMuted ? "off" : seen(media.microphone) } };
 }
 
 /** A speaker who cannot watch over WebRTC answers late. The teacher is told too: the cause may be her encoder. */

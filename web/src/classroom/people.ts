@@ -5,9 +5,10 @@ import { byId, type Child, element, h, update } from "../shared/dom";
 import { setControl } from "../shared/focus";
 import { updateKeyed } from "../shared/keyed";
 import { userToken } from "./api";
+import { groupsOf } from "./breakout";
 import { offer } from "./choice-dialog";
 import { clock } from "./clock";
-import { badge, deviceProblems, fallbackReason, type LessonContext } from "./context";
+import { badge, deviceProblems, fallbackReason, groupName, type LessonContext } from "./context";
 import { icon } from "./icons";
 import { mediaOf } from "./roster";
 import { allowAudio, invite, muteAll, takeOffStage } from "./stage-actions";
@@ -23,7 +24,7 @@ type Action = "invite" | "lower" | "remove" | "mute" | "unmute" | "manage" | "pe
 
 export class People {
   private readonly raise = byId<HTMLButtonElement>("raise");
-  private readonly muteAll = byId("mute-all");
+  private readonly muteAll = byId<HTMLButtonElement>("mute-all");
   private readonly end = byId("end");
   private readonly search = byId<HTMLInputElement>("search");
   private readonly panel = byId("panel-hands");
@@ -61,6 +62,8 @@ export class People {
     const isAllMuted = schema.muteOf(state)?.all ?? false;
     this.muteAll.textContent = isAllMuted ? t("unmuteAll") : t("muteAll");
     this.muteAll.classList.toggle("on", isAllMuted);
+    // Muting does not apply in groups.
+    setControl(this.muteAll, { disabled: group !== null });
 
     const newest = hands.slice(-1)[0];
     if (isTeacher && newest && this.announced > 0 && newest.since > this.announced) this.lesson.announce(t("handRaised", this.nameOf(newest.member, newest.hand.name)));
@@ -88,7 +91,9 @@ export class People {
     const { state, streams, roster, isTeacher } = this.lesson;
     const generation = streams.get(schema.streamOf(member));
     const status = schema.statusOf(state, member);
-    const media = mediaOf(status, generation);
+    const group = groupsOf(state).find(({ room }) => room === status.group);
+    if (group) return this.row(member, name, [this.button("remove", "offStage")], h("span", { class: "dim" }, groupName(group)));
+    const media = mediaOf(status, this.lesson.present.isWhole && !roster.has(member) ? undefined : generation);
     const isMuted = schema.isMuted(state, member);
     const isSilent = isMuted || (media.microphone ?? "on") !== "on";
     const problems = isTeacher ? [...deviceProblems(media), ...(status.fallback ? [t("delayed", fallbackReason(status.fallback))] : [])] : [];

@@ -72,7 +72,7 @@ export class PollTab {
         disabled: !poll.open || !mayVote, "aria-pressed": String(mine === option),
       }, element("span", text), element("span", String(count ?? "")));
     });
-    const total = !counts ? t(replay ? "voteLive" : "voteFirst") : all === 1 ? t("oneAnswer") : t("manyAnswers", all);
+    const total = poll.open && !replay && !mayVote ? t("chatMutedYou") : !counts ? t(replay ? "voteLive" : "voteFirst") : all === 1 ? t("oneAnswer") : t("manyAnswers", all);
     const row = h("div", { class: "row" }, element("span", `${total}${poll.open ? "" : ` · ${t("closed")}`}`, "dim"),
       isTeacher && button(poll.open ? "close" : "open", {}, t(poll.open ? "closePoll" : "openPoll")), isTeacher && button("remove", {}, t("removePoll")));
     updateKeyed(this.poll, [element("h2", poll.question), ...options, row]);

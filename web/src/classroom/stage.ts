@@ -215,11 +215,11 @@ export class Stage {
     return shown;
   }
 
-  /** What this page sends is shown as it is here; everything else is watched. */
+  /** What this page sends is shown as it is here; everything else is watched, but for the member's own voice. */
   private fill(shown: Shown, mine: MediaStream | null): void {
     const { tile, picture } = shown;
     shown.figure.classList.toggle("mine", mine !== null && !tile.isScreen);
-    if (mine !== null || tile.isMine || !tile.isLive) {
+    if (mine !== null || (tile.isMine && !tile.isScreen) || !tile.isLive) {
       playerOf(shown)?.close();
       shown.viewer = shown.recorded = null;
       shown.problem = shown.error = null;

@@ -13,7 +13,7 @@ export interface Controls {
   isLive: boolean;
   camera: DeviceState | undefined;
   microphone: DeviceState | undefined;
-  /** By the teacher. */
+  /** By the teacher, so that this member cannot undo it. */
   isMuted: boolean;
   /** Whether video may and can be sent. */
   mayShow: boolean;

@@ -13,6 +13,7 @@ import { type Device, DeviceDialog, MUSIC, type Opened, type Problems, stop, tra
 import { Meter } from "./meter";
 import { DEVICES, type Effect, type Ending, Place, type Question } from "./place";
 import { acrossReload } from "./reload";
+import { allowAudio } from "./stage-actions";
 import { drawControls } from "./studio-controls";
 import { t } from "./text";
 import { sessionOf } from "./webrtc";
@@ -97,8 +98,11 @@ export class Studio {
   /** Makes what is sent agree with the room's state. It must not wait for anything: the page may be hidden. */
   update(): void {
     const { place, lesson: { shownLive: state, me, name, room, log, isTeacher, refusal, streams } } = this;
+    const before = this.group;
     const group = this.group = this.lesson.group?.number ?? 0;
     this.perform(place.update({ room, group, log, me, name, isTeacher, isRefused: refusal !== null, state, streams }));
+    // It was about another stage.
+    if (group !== before) note("");
     const [{ isMuted }, mayShow] = [place, this.hasEncoder && place.mayShow];
     for (const track of tracksOf(this.media, "microphone")) track.enabled = this.isMicOn && !isMuted;
     for (const track of tracksOf(this.screenMedia, "microphone")) track.enabled = !isMuted;
@@ -112,7 +116,7 @@ export class Studio {
     this.lesson.report({ camera, microphone, speaking: (this.isSpeaking && microphone === "on") || undefined, generation, ...place.turns });
     drawControls({
       join: this.isLive || this.screen || !place.maySpeak ? null : group > 0 ? "speak" : "teach",
-      isLive: this.isLive, camera, microphone, isMuted, mayShow, isSharing: this.screen !== null,
+      isLive: this.isLive, camera, microphone, isMuted: isMuted && !isTeacher, mayShow, isSharing: this.screen !== null,
     });
   }
 
@@ -150,7 +154,10 @@ export class Studio {
     if (this.dialog.isOpen) return this.dialog.focus();
     if (this.lesson.isTeacher) this.lesson.moderation.restoreSelf();
     if (!takesFocus) this.lesson.announce(t("invitedNews"));
-    const off = question === "offAir" ? this.wereOff : {};
+    const { camera, microphone } = schema.statusOf(this.lesson.shownLive, this.lesson.me);
+    const moves = question === "teachTitle" && this.place.isElsewhere;
+    const off = question === "offAir" ? this.wereOff : moves ? { camera: camera === "off", microphone: microphone === "off" } : {};
+    this.dialog.explain(question === "secondCamera" ? "secondHint" : off.microphone || this.place.isMuted ? "mutedHint" : "studioHint");
     if (off.camera || question === "secondCamera") this.dialog.wantsCamera = !off.camera;
     const asked = ++this.asked;
     const opened = await this.dialog.open(question, null, takesFocus);
@@ -184,6 +191,7 @@ export class Studio {
 
   private async changeDevices(): Promise<void> {
     if (this.dialog.isOpen) return;
+    this.dialog.explain(this.isMicOn && !this.place.isMuted ? "studioHint" : "mutedHint");
     const opened = await this.dialog.open("devices", { media: this.media, problems: this.problems });
     if (opened?.media && opened.media !== this.media) this.take(opened);
   }
@@ -246,7 +254,10 @@ export class Studio {
 
   private async toggleMic(): Promise<void> {
     const isOpen = tracksOf(this.media, "microphone").length > 0;
-    this.isMicOn = !isOpen || !this.isMicOn;
+    // Only staff have this button while they are muted.
+    const { isMuted } = this.place;
+    if (isMuted) allowAudio(this.lesson, this.lesson.me, true);
+    this.isMicOn = isMuted || !isOpen || !this.isMicOn;
     if (!isOpen) await this.openDevice("microphone");
     this.changed();
   }

@@ -2,6 +2,9 @@
 
 import { followEvents, request } from "../shared/http";
 
+/** `tenant` is null for a token that reaches all. */
+export interface Identity { role: string; tenant: string | null }
+
 export interface Override {
   kind: "cordon" | "drain" | "cost_added" | "cost_factor" | "price" | "pin";
   reason: string; owner: string; since_ms: number; until_ms: number | null;
@@ -39,7 +42,7 @@ export interface Link {
 }
 
 export interface Room {
-  room: string; tenant: string; created_ms: number;
+  room: string; tenant: string; created_ms: number; closed: boolean;
   streams: { stream: string; origin: string; claimed_ms: number }[];
   edges: { edge: string; viewers: number; members: number }[];
 }
@@ -52,8 +55,8 @@ export interface Trace {
   }[];
 }
 export interface Problem {
-  severity: string; cause: string; object: string; message: string; since_ms: number;
-  classes: number; people: number; rooms: string[]; is_last_known: boolean; nodes: string[]; links: { from: string; to: string }[];
+  id: string; severity: string; cause: string; object: string; message: string; since_ms: number; ended_ms: number | null;
+  classes: number; people: number; rooms: string[]; is_last_known: boolean; nodes: string[]; links: { from: string; to: string; net: string }[];
   response: string | null; next_step: string | null; command: string | null;
 }
 
@@ -95,7 +98,8 @@ export interface Quotas { rooms: number | null; publishers: number | null; viewe
 export interface Tenant { tenant: string; quotas: Quotas; policy: { ways?: { residency?: string[] } } | null; usage?: Record<keyof Quotas, number> }
 export interface Class {
   id: string; tenant: string; room: string; started_ms: number; ended_ms: number | null; end_reason: string | null;
-  participants: number | null; participant_minutes: number | null; attendance: string;
+  participants: number | null; participant_minutes: number | null; attendance: string; title?: string;
+  quality?: { impaired_participants: number; cause: Cause; culprit: string | null; is_complete: boolean };
 }
 export interface Attendee { identity: string; name: string; first_joined_ms: number; last_left_ms: number | null; joins: number; duration_s: number }
 export interface Recording {
@@ -103,7 +107,7 @@ export interface Recording {
   bytes: number; gaps: number; problems: string[];
 }
 interface Traffic { user_bytes: number | null; backbone_bytes: number; fec_bytes: number; cost: number }
-export interface ClassDetails { class: Class; recordings: Recording[]; usage: Traffic & { is_complete: boolean } | null }
+export interface ClassDetails { class: Class; recordings: Recording[]; usage: Traffic & { is_complete: boolean } | null; missing_usage?: MissingRecords[] }
 export interface UsageReport {
   from_ms: number; to_ms: number; incomplete: MissingRecords[];
   rows: (Traffic & { tenant: string; room: string | null; participant_minutes: number | null; recording_bytes: number | null })[];
@@ -126,6 +130,7 @@ export class Api {
     return request<T>(`api/v1${path}${search && `?${search}`}`, this.token);
   }
 
+  identity = () => this.get<Identity>("/me");
   nodes = () => this.get<Node[]>("/nodes");
   links = () => this.get<Link[]>("/links");
   rooms = () => this.get<Room[]>("/rooms");
@@ -134,14 +139,15 @@ export class Api {
   linkHistory = ({ from, to, net }: Link, windowMs: number) =>
     this.get<LinkHistory>(`/links/${escape(from)}/${escape(to)}/history?net=${escape(net)}&window_ms=${windowMs}`);
   problems = () => this.get<Problem[]>("/problems");
+  pastProblems = (query: Query) => this.get<Problem[]>("/problems/history", query);
   overrides = () => this.get<ListedOverride[]>("/overrides");
   spending = () => this.get<Spending>("/tariffs");
   audit = (query: Query) => this.get<AuditRecord[]>("/audit", query);
   tenants = (query: Query) => this.get<Tenant[]>("/tenants", query);
   tenant = (name: string) => this.get<Tenant>(`/tenants/${escape(name)}`);
-  classes = (query: Query) => this.get<{ classes: Class[]; next: string | null }>("/classes", query);
+  classes = (query: Query) => this.get<{ classes: Class[]; next: string | null; missing?: MissingRecords[] }>("/classes", query);
   class = (id: string) => this.get<ClassDetails>(`/classes/${escape(id)}`);
-  attendance = (id: string) => this.get<{ participants: Attendee[] }>(`/classes/${escape(id)}/attendance`);
+  attendance = (id: string) => this.get<{ participants: Attendee[]; missing?: MissingRecords[] }>(`/classes/${escape(id)}/attendance`);
   recordings = (query: Query) => this.get<{ recordings: Recording[]; next: string | null }>("/recordings", query);
   usage = (query: Query) => this.get<UsageReport>("/usage", query);
 

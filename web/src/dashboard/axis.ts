@@ -3,6 +3,7 @@
 import { h } from "../shared/dom";
 import type { MissingRecords } from "./api";
 import { type Period, ticksOf, xOf } from "./scales";
+import { said } from "./sentences";
 import { t } from "./text";
 import { mark } from "./view";
 
@@ -19,4 +20,4 @@ export function timeAxis(period: Period): HTMLElement {
   return h("div", { class: "axis", "aria-hidden": "true" }, ...times.map((at) => h("span", { style: `left:${xOf(period, at)}%` }, label(at))));
 }
 
-export const missingRecords = (missing: MissingRecords[]) => missing.map(({ node, reason }) => h("p", {}, mark("warn", t("missingRecords", node, reason))));
+export const missingRecords = (missing: MissingRecords[]) => missing.map(({ node, reason }) => h("p", {}, mark("warn", t("missingRecords", node, said(reason)))));

@@ -1,10 +1,13 @@
 // The figures of what is chosen, and what can be done with it.
 
 import { h, type Child } from "../shared/dom";
-import type { Link, Trace } from "./api";
-import { byNet, cpuPercent, sentMbps, usersMbps, worstOf, type KnownNode, type Pair } from "./health";
+import { mayOperate } from "./access";
+import { href } from "./address";
+import type { Trace } from "./api";
+import { byNet, cpuPercent, isThere as runs, sentMbps, usersMbps, worstOf, type KnownLink, type KnownNode, type Pair } from "./health";
+import { said } from "./sentences";
 import { bitrate, clock, ms, percent, t, wholePercent } from "./text";
-import { choose, figures, linkMark, linkName, nodeMark, overrideText, roomName, roundTrip, time, type View } from "./view";
+import { choose, figures, linkMark, linkName, mark, nodeMark, overrideText, roomName, roundTrip, time, type View } from "./view";
 import { arrows, withNet } from "./words";
 
 export interface Details { title: string; children: Child[] }
@@ -17,22 +20,36 @@ export function details(view: View): Details | null {
   }
   if (kind === "link") {
     const pair = view.pairs.find(({ a, b }) => a === first && b === second);
-    return pair ? { title: linkName(pair.a, pair.b), children: ofLink(pair, view) } : null;
+    if (pair) return { title: linkName(pair.a, pair.b), children: ofLink(pair, view) };
+    // An edge drops the link to a relay that it no longer uses.
+    const [a, b] = view.nodes.filter(({ id }) => id === first || id === second).map(({ region }) => region).sort();
+    return a && b ? { title: linkName(first!, second!), children: [h("p", {}, t("linkGone"), " ", choose(`regions/${a}/${b}`, linkName(a, b)))] } : null;
   }
   if (kind === "regions") return betweenRegions(first!, second!, view);
   return kind === "room" ? ofRoom(first!, second!, view) : null;
 }
 
-const act = (action: string, label: string) => h("button", { type: "button", "data-do": action }, label);
+const act = (action: string, label: string) => mayOperate() && h("button", { type: "button", "data-do": action }, label);
 
-function ofNode(node: KnownNode, { pairs, links, now }: View): Child[] {
+/** How far a drain is, and whether the machine can be switched off. */
+function drainProgress({ state, role, override: set }: KnownNode, { onlyCopies, now }: View): Child[] {
+  if (state === "draining") return [h("p", {}, mark("warn", t("drain.running", clock(set?.deadline_ms ?? now, now))))];
+  if (state !== "drained") return [];
+  if (role === "edge" && onlyCopies === null) return [h("p", { class: "dim" }, t("loading"))];
+  const warnings = role === "edge" ? onlyCopies ?? [] : [];
+  return warnings.length > 0 ? warnings.map((it) => h("p", {}, mark("warn", said(it)))) : [h("p", {}, mark("ok", t("drain.done")))];
+}
+
+function ofNode(node: KnownNode, view: View): Child[] {
   const { status, role, override: set } = node;
-  const isThere = !["gone", "stopped", "revoked"].includes(node.state);
+  const { pairs, links, now } = view;
+  const isThere = runs(node);
   const here = pairs.filter(({ a, b }) => a === node.id || b === node.id);
   const list = (nodes: string[]) => h("span", {}, ...nodes.flatMap((id, i) => [i > 0 && ", ", choose(`node/${id}`, id)]));
   return [
     h("p", {}, nodeMark(node), " ", node.lost_ms ? t("since") + " " + clock(node.lost_ms, now) : null),
     set && h("p", { class: "note" }, overrideText(set, now)),
+    ...drainProgress(node, view),
     figures([
       [t("role"), t(role)], [t("region"), [node.region, node.city, node.country].filter(Boolean).join(", ")], [t("version"), node.version],
       ...(isThere ? [
@@ -47,9 +64,9 @@ function ofNode(node: KnownNode, { pairs, links, now }: View): Child[] {
       [t("attachedTo"), node.attached.length > 0 && list(node.attached)],
       [t("address"), role === "edge" ? node.http ?? "" : node.quic?.join(", ") ?? ""],
     ]),
-    isThere && h("div", { class: "actions" },
-      set?.kind === "drain" ? act("undrain", t("do.undrain")) : act("drain", t("do.drain")),
-      set?.kind === "cordon" ? act("uncordon", t("do.uncordon")) : !set && act("cordon", t("do.cordon"))),
+    h("div", { class: "actions" },
+      set?.kind === "drain" ? act("undrain", t("do.undrain")) : isThere && act("drain", t("do.drain")),
+      set?.kind === "cordon" ? act("uncordon", t("do.uncordon")) : isThere && !set && act("cordon", t("do.cordon"))),
     here.length > 0 && h("h3", {}, t("linksHere")),
     here.length > 0 && linkTable(here, (pair) => (pair.a === node.id ? pair.b : pair.a)),
   ];
@@ -63,8 +80,8 @@ function linkTable(pairs: Pair[], name: (pair: Pair) => string): HTMLElement {
 }
 
 /** A column for each direction. */
-function measurements(links: Link[], now: number): HTMLElement {
-  const row = (name: string, value: (link: Link) => Child) => h("tr", {}, h("th", { scope: "row" }, name), ...links.map((link) => h("td", {}, value(link))));
+function measurements(links: KnownLink[], now: number): HTMLElement {
+  const row = (name: string, value: (link: KnownLink) => Child) => h("tr", {}, h("th", { scope: "row" }, name), ...links.map((link) => h("td", {}, value(link))));
   return h("table", { class: "compact" },
     h("thead", {}, h("tr", {}, h("td", {}), ...links.map(({ from, to, net }) => (
       h("th", { scope: "col" }, choose(`node/${from}`, from), h("br"), "→ ", withNet(to, net)))))),
@@ -80,33 +97,36 @@ function measurements(links: Link[], now: number): HTMLElement {
 
 function ofLink(pair: Pair, { now }: View): Child[] {
   const sets = pair.links.flatMap((link) => link.overrides.map((set) => ({ link, set })));
-  const has = (kind: string) => sets.some(({ set }) => set.kind.startsWith(kind));
   return [
     ...byNet(pair).map(({ links }) => measurements(links, now)),
     ...sets.map(({ link, set }) => h("p", { class: "note" }, `${link.from} → ${withNet(link.to, link.net)}: ${overrideText(set, now)}`)),
-    h("div", { class: "actions" },
-      act("cost", t("do.cost")), has("cost") && act("uncost", t("do.uncost")),
-      act("cordon", t("do.cordon")), has("cordon") && act("uncordon", t("do.uncordon"))),
+    linkActions([pair]),
   ];
+}
+
+function linkActions(pairs: Pair[]): Child {
+  const has = (kind: string) => pairs.some(({ links }) => links.some(({ overrides }) => overrides.some((set) => set.kind.startsWith(kind))));
+  return pairs.length > 0 && h("div", { class: "actions" },
+    act("cost", t("do.cost")), has("cost") && act("uncost", t("do.uncost")), act("cordon", t("do.cordon")), has("cordon") && act("uncordon", t("do.uncordon")));
 }
 
 function betweenRegions(a: string, b: string, { nodes, pairs }: View): Details {
   const regionOf = new Map(nodes.map(({ id, region }) => [id, region]));
   const between = pairs.filter((pair) => [regionOf.get(pair.a), regionOf.get(pair.b)].sort().join("/") === `${a}/${b}`);
-  return { title: `${a} – ${b}`, children: [h("p", {}, t("linksBetween", between.length, a, b)), linkTable(between, (pair) => linkName(pair.a, pair.b))] };
+  return { title: `${a} – ${b}`, children: [h("p", {}, t("linksBetween", between.length, a, b)), linkTable(between, (pair) => linkName(pair.a, pair.b)), linkActions(between)] };
 }
 
 function ofRoom(tenant: string, name: string, view: View): Details | null {
   const room = view.rooms.find((room) => room.room === name && room.tenant === tenant);
   if (!room) return null;
-  const watch = tenant === "default" && room.streams.length > 0;
+  const watch = mayOperate() && tenant === "default" && room.streams.length > 0;
   return {
     title: name,
     children: [
       room.streams.length === 0 && h("p", { class: "dim" }, t("noStream")),
       // The lesson's page takes the token from this tab.
       watch && h("p", {}, h("a", { href: `lesson#room=${encodeURIComponent(name)}` }, t("watch"))),
-      h("div", { class: "actions" }, h("button", { type: "button", "data-why": roomName(tenant, name) }, t("diagnose"))),
+      h("div", { class: "actions" }, h("a", { href: href("why", { room: roomName(tenant, name) }) }, t("diagnose"))),
       ...(view.trace?.streams ?? []).map(ofStream),
     ],
   };

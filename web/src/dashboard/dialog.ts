@@ -4,6 +4,7 @@ import { h, update, type Child } from "../shared/dom";
 import type { ApiError } from "../shared/http";
 import type { Api, PathChange, Preview, StreamChange } from "./api";
 import type { Choices, Request, Step } from "./requests";
+import { said } from "./sentences";
 import { t } from "./text";
 import { arrows } from "./words";
 
@@ -19,8 +20,10 @@ const minutes = (s: number) => (s < HOUR_S ? t("minutes", s / MINUTE_S) : t("hou
 
 export class RequestDialog {
   private asked = 0;
+  /** Of the last preview. They still hold after the change. */
+  private warnings: string[] = [];
 
-  constructor(private readonly dialog: HTMLDialogElement, private readonly done: (text: string) => void) {}
+  constructor(private readonly dialog: HTMLDialogElement, private readonly done: (text: string, warnings: string[]) => void) {}
 
   open(api: Api, request: Request): void {
     const { verb, target, about, fields, ends } = request;
@@ -61,10 +64,8 @@ export class RequestDialog {
     const answers = await Promise.all(steps.map(({ path, body }) => api.post<Preview>(path, { ...body, dry_run: true })))
       .catch((error: ApiError) => error);
     if (asked !== this.asked) return;
-    if (Array.isArray(answers)) return update(into, [...moves(answers), ...objections(answers)]);
-    if (answers.status !== 403) return update(into, [t("noPreview", answers.message)]);
-    update(into, [h("p", { class: "state bad" }, t("cannotChange"))]);
-    this.dialog.querySelector<HTMLButtonElement>(".confirm")!.disabled = true;
+    this.warnings = Array.isArray(answers) ? answers.flatMap(({ warnings = [] }) => warnings) : [];
+    update(into, Array.isArray(answers) ? [...moves(answers), ...this.warnings.map(warning), ...objections(answers)] : [t("noPreview", said(answers.message))]);
   }
 
   private async submit(api: Api, request: Request, form: HTMLFormElement, problem: HTMLElement): Promise<void> {
@@ -75,21 +76,25 @@ export class RequestDialog {
     problem.textContent = "";
     let isChanged = false;
     try {
+      const warnings = [...this.warnings];
       for (const { path, body } of request.steps(choices(form))) {
-        const { changed } = await api.post<{ changed: boolean }>(path, { ...body, reason, ...(owner && { owner }) });
+        const { changed, impact } = await api.post<{ changed: boolean } & Preview>(path, { ...body, reason, ...(owner && { owner }) });
+        if (impact) warnings.push(impact.warning);
         isChanged ||= changed;
       }
       this.dialog.close();
-      this.done(isChanged ? t("done", `${request.verb}: ${request.target}`) : t("unchanged"));
+      this.done(isChanged ? t("done", `${request.verb}: ${request.target}`) : t("unchanged"), warnings);
     } catch (error) {
-      problem.textContent = t(isChanged ? "half" : "refused", (error as Error).message);
-      // A class may have begun since the preview, or only the second direction of a link may stop one.
+      problem.textContent = t(isChanged ? "half" : "refused", said((error as Error).message));
+      // A class may have begun since the preview.
       if ((error as ApiError).status === 409) void this.preview(api, request.steps(choices(form)), form.querySelector<HTMLElement>(".preview")!);
     } finally {
       confirm.disabled = false;
     }
   }
 }
+
+const warning = (text: string) => h("p", { class: "state warn" }, said(text));
 
 function choices(form: HTMLFormElement): Choices {
   const data = new FormData(form);
@@ -114,7 +119,6 @@ export function moves(answers: Preview[]): Child[] {
     streams.length > lost.length && h("li", {}, t("moves.streams", streams.length - lost.length + more)),
     paths.length > 0 && h("li", {}, t("moves.paths", paths.length)), stay.length > 0 && h("li", {}, t("moves.stay", stay.length)),
     edges.length > 0 && h("li", {}, t("moves.edges", edges.join(", "))), groups.length > 0 && h("li", {}, t("moves.groups", groups.length)),
-    ...all(({ warnings }) => warnings).map((warning) => h("li", { class: "state bad" }, warning)),
   ];
   if (!lines.some(Boolean)) return [t("moves.nothing")];
   const rows = [...streams.map(ofStream), ...[...paths, ...stay].map(ofPath)];
@@ -138,7 +142,7 @@ function objections(answers: Preview[]): Child[] {
   const reasons = new Set(answers.flatMap(({ refused, impact }) => [refused, impact?.warning]).filter((reason) => typeof reason === "string"));
   if (reasons.size === 0) return [];
   return [
-    ...[...reasons].map((reason) => h("p", { class: "state bad" }, t("moves.refused", reason))),
+    ...[...reasons].map((reason) => h("p", { class: "state bad" }, t("moves.refused", said(reason)))),
     h("label", { class: "check" }, h("input", { type: "checkbox", name: "force" }), t("force")),
   ];
 }

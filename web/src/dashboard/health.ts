@@ -1,22 +1,16 @@
-// How nodes and links are drawn. Pure.
+// How nodes and links are drawn. Their colours are those of the controller's problems. Pure.
 
-import type { Link, Node, NodeInfo } from "./api";
+import type { Link, Node, NodeInfo, Problem } from "./api";
 
-/** Well; changed by an operator; worse than it should be; broken. */
+/** Well; a note, or changed by an operator; a warning; critical. */
 export type Level = "ok" | "asked" | "warn" | "bad";
 const ORDER: Level[] = ["ok", "asked", "warn", "bad"];
 export const worst = (levels: Level[]): Level => ORDER[Math.max(0, ...levels.map((it) => ORDER.indexOf(it)))]!;
 
-export type NodeState = Node["state"] | "gone" | "stopped";
-export type LinkState = "up" | "down" | "cordoned" | "lossy" | "congested" | "policed" | "overloaded" | "tcp" | "slow" | "unsteady" | "full";
+export const problemLevel = ({ severity }: Problem): Level => (severity === "critical" ? "bad" : severity === "info" ? "asked" : "warn");
 
-/** Loss at which streams leave a link. */
-const LOSS_BAD = 0.1;
-/** A round trip is high when it exceeds the usual one by this share, and by this many ms beside the jitter. */
-const SLOW_SHARE = 0.3;
-const SLOW_MS = 10;
-/** Jitter in ms that players notice: they hold little more than this. */
-const UNSTEADY_MS = 100;
+export type NodeState = Node["state"] | "gone" | "stopped" | "cutOff";
+export type LinkState = "up" | "down" | "lossy" | "congested" | "policed" | "overloaded" | "tcp" | "full";
 
 /** A node, or the last record of one that is gone. */
 export interface KnownNode extends NodeInfo, Partial<Omit<Node, keyof NodeInfo | "state">> {
@@ -26,28 +20,25 @@ export interface KnownNode extends NodeInfo, Partial<Omit<Node, keyof NodeInfo |
   lost_ms?: number;
 }
 
-const NODE_LEVEL: Record<NodeState, Level> = {
-  up: "ok", cordoned: "asked", draining: "asked", drained: "asked", stopped: "asked", revoked: "asked", down: "bad",
-  gone: "bad",
-};
+export const isThere = ({ state }: KnownNode): boolean => !["down", "gone", "stopped", "cutOff", "revoked"].includes(state);
 
-export function knownNodes(nodes: Node[]): KnownNode[] {
+export function knownNodes(nodes: Node[], problems: Problem[]): KnownNode[] {
+  const ofNodes = problems.filter(({ cause }) => cause === "partition" || cause.startsWith("node_"));
+  const regionsOf = ({ nodes: ids }: Problem): string[] => nodes.filter(({ id }) => ids.includes(id)).map(({ region }) => region);
+  // A problem names only the first 100 nodes.
+  const cutOff = ofNodes.filter(({ cause }) => cause === "partition").map((problem) => ({ problem, regions: new Set(regionsOf(problem)) }))[0];
   return nodes.map((node): KnownNode => {
-    if (node.down_ms === null || node.state === "revoked") {
-      return { ...node, level: refusesTable(node) && node.state === "up" ? "warn" : NODE_LEVEL[node.state] };
-    }
+    const own = ofNodes.find((it) => it.nodes.includes(node.id)) ?? (node.down_ms !== null && cutOff?.regions.has(node.region) ? cutOff.problem : undefined);
+    const level = own ? problemLevel(own) : node.state === "up" ? "ok" : "asked";
+    if (node.down_ms === null || node.state === "revoked") return { ...node, level };
     // Whoever drains a node stops it afterwards.
-    const state = node.override?.kind === "drain" ? "stopped" : "gone";
-    return { ...node, state, level: NODE_LEVEL[state], lost_ms: node.down_ms };
+    const state = own && own.cause !== "node_down" ? "cutOff" : node.override?.kind === "drain" ? "stopped" : "gone";
+    return { ...node, state, level, lost_ms: node.down_ms };
   });
 }
 
-/** The node refused the last table that it was sent. An earlier refusal is of no matter. */
-const refusesTable = ({ table_sent, table_refused }: Pick<KnownNode, "table_sent" | "table_refused">) => (
-  !!table_refused && table_refused[0] === table_sent);
-
 /** What a lost node reported last is out of date. */
-const currentStatus = ({ status, state }: KnownNode) => (["down", "gone", "stopped", "revoked"].includes(state) ? null : status);
+const currentStatus = (node: KnownNode) => (isThere(node) ? node.status : null);
 
 export function cpuPercent(node: KnownNode): number | null {
   return currentStatus(node)?.cpu_percent ?? null;
@@ -67,34 +58,25 @@ export function sentMbps(links: Link[]): Map<string, number> {
 }
 
 export function linkState(link: Link): LinkState {
-  if (link.overrides.some(({ kind }) => kind === "cordon")) return "cordoned";
   if (!link.up) return "down";
   const { state } = link;
   if (state === "lossy" || state === "congested" || state === "policed") return state;
   if (link.overloaded) return "overloaded";
   if (link.transport === "tcp") return "tcp";
-  if (isSlow(link)) return "slow";
-  if ((link.jitter_ms ?? 0) >= UNSTEADY_MS) return "unsteady";
   return link.full ? "full" : "up";
 }
 
-export function linkLevel(link: Link): Level {
-  switch (linkState(link)) {
-    case "up": return link.overrides.some(({ kind }) => kind.startsWith("cost")) ? "asked" : "ok";
-    case "cordoned": return "asked";
-    case "down": return "bad";
-    case "lossy": return link.loss! >= LOSS_BAD ? "bad" : "warn";
-    default: return "warn";
-  }
-}
+export interface KnownLink extends Link { level: Level }
 
-function isSlow({ rtt_ms, usual_rtt_ms, jitter_ms }: Link): boolean {
-  if (rtt_ms === null || usual_rtt_ms === null) return false;
-  return rtt_ms > usual_rtt_ms + Math.max(usual_rtt_ms * SLOW_SHARE, SLOW_MS + (jitter_ms ?? 0));
+/** A problem has the figures of its 20 worst links. Further ones between its nodes are faulty themselves. */
+function linkLevel(link: Link, problems: Problem[]): Level {
+  const isListed = ({ from, to, net }: Problem["links"][number]): boolean => from === link.from && to === link.to && net === link.net;
+  const own = problems.find(({ links, nodes }) => links.some(isListed) || (linkState(link) !== "up" && nodes.includes(link.from) && nodes.includes(link.to)));
+  return own ? problemLevel(own) : link.overrides.some(({ kind }) => kind !== "price") ? "asked" : "ok";
 }
 
 /** Both directions of a link, over all nets; `a` is before `b` in the alphabet. */
-export interface Pair { a: string; b: string; links: Link[]; level: Level }
+export interface Pair { a: string; b: string; links: KnownLink[]; level: Level }
 
 export const pairKey = (a: string, b: string) => (a < b ? `${a}/${b}` : `${b}/${a}`);
 
@@ -102,16 +84,18 @@ export const pairKey = (a: string, b: string) => (a < b ? `${a}/${b}` : `${b}/${
  * The links between nodes that are there. Those to a node that is down or gone are its own fault, and those of
  * former neighbours nobody's.
  */
-export function pairs(links: Link[], nodes: KnownNode[]): Pair[] {
-  const there = new Set(nodes.filter(({ state }) => !["down", "gone", "stopped", "revoked"].includes(state)).map(({ id }) => id));
+export function pairs(links: Link[], nodes: KnownNode[], problems: Problem[]): Pair[] {
+  const ofLinks = problems.filter(({ links }) => links.length > 0);
+  const there = new Set(nodes.filter(isThere).map(({ id }) => id));
   const found = new Map<string, Pair>();
   for (const link of links) {
     if (!link.neighbours || !there.has(link.from) || !there.has(link.to)) continue;
     const key = pairKey(link.from, link.to);
     const [a, b] = key.split("/") as [string, string];
     const pair = found.get(key) ?? { a, b, links: [], level: "ok" };
-    pair.links.push(link);
-    pair.level = worst([pair.level, linkLevel(link)]);
+    const level = linkLevel(link, ofLinks);
+    pair.links.push({ ...link, level });
+    pair.level = worst([pair.level, level]);
     found.set(key, pair);
   }
   return [...found.values()].sort((x, y) => x.a.localeCompare(y.a) || x.b.localeCompare(y.b));
@@ -121,12 +105,12 @@ export function pairs(links: Link[], nodes: KnownNode[]): Pair[] {
 export function byNet({ a, b, links }: Pair): (Pair & { net: string })[] {
   return [...new Set(links.map(({ net }) => net))].sort().map((net) => {
     const same = links.filter((link) => link.net === net);
-    return { a, b, net, links: same, level: worst(same.map(linkLevel)) };
+    return { a, b, net, links: same, level: worst(same.map(({ level }) => level)) };
   });
 }
 
 /** The worst direction of a link: the one that says how the link is. */
-export function worstOf(pair: Pair): Link {
-  const rank = (link: Link) => ORDER.indexOf(linkLevel(link)) * 1_000 + (link.loss ?? 0) * 100;
+export function worstOf(pair: Pair): KnownLink {
+  const rank = ({ level, up, loss }: KnownLink) => ORDER.indexOf(level) * 4 + (up ? loss ?? 0 : 2);
   return pair.links.reduce((worst, link) => (rank(link) > rank(worst) ? link : worst));
 }

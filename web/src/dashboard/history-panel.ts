@@ -1,97 +1,98 @@
-// The form and the pages of the lists in `history.ts`. Nothing here is polled: a page is loaded when the user requests it.
+// The form and the pages of the lists in `history.ts`. Nothing here is polled: a page is loaded when its address is opened.
 
-import { byId, h, update, type Child } from "../shared/dom";
+import { byId, h, update } from "../shared/dom";
 import type { ApiError } from "../shared/http";
+import { seesBackbone } from "./access";
+import { href, type Address } from "./address";
 import type { Api } from "./api";
-import { HISTORY, loadClass, type Filter, type HistoryName, type Page } from "./history";
+import { HISTORY, type HistoryName, type Page } from "./history";
+import { said } from "./sentences";
 import { t } from "./text";
 import { mark } from "./view";
 
-const FIELDS = ["tenant", "room", "actor", "from", "to", "by"] as const;
+/** A replay's link works for this many seconds. */
+const REPLAY_S = 4 * 3_600;
 
-export const isHistory = (tab: string): tab is HistoryName => Object.hasOwn(HISTORY, tab);
+export const isHistory = (page: string): page is HistoryName => Object.hasOwn(HISTORY, page);
 
 export function explain({ status, message }: Pick<ApiError, "status" | "message">): string {
-  return t(status === 503 ? "historyDown" : "refused", message);
+  return t(status === 503 ? "historyDown" : "refused", said(message));
 }
 
 export class HistoryPanel {
   private readonly form = byId<HTMLFormElement>("query");
-  private name: HistoryName | null = null;
-  /** The pages that lead to the one that is shown, which is the last. Each has its number within its list. */
-  private pages: { page: Page; number: number }[] = [];
-  private failure: { error: ApiError; retry(): void } | null = null;
+  private readonly panel = byId("paged");
+  private shown: { api: Api; address: Address & { page: HistoryName } } | null = null;
+  private result: Page | ApiError | null = null;
   private request: Promise<unknown> | null = null;
 
-  /** `openTab` leads to a call of `show`. */
-  constructor(private readonly api: () => Api | null, openTab: (name: string) => void) {
+  constructor() {
     this.form.addEventListener("submit", (event) => {
       event.preventDefault();
-      this.show(this.name);
+      if (!this.shown) return;
+      const { page, parameters } = this.shown.address;
+      const typed = [...new FormData(this.form)].map(([name, value]) => [name, String(value).trim()]);
+      const next = href(page, { ...Object.fromEntries(typed), select: parameters.select });
+      if (next === location.hash) void this.load();
+      else location.hash = next;
     });
-    byId("lists").addEventListener("click", ({ target }) => {
-      const { list, tenant = "", class: id, page } = (target as Element).closest("button")?.dataset ?? {};
-      const [api, last] = [this.api(), this.pages.at(-1)];
-      if (list) {
-        [this.field("tenant").value, this.field("room").value] = [tenant, ""];
-        openTab(list);
-      } else if (id && api) void this.load(() => loadClass(api, id), 1);
-      else if (page === "next" && last?.page.next) void this.load(last.page.next, last.number + 1);
-      else if (page === "retry") this.failure?.retry();
-      else if (page === "back") this.back();
+    this.panel.addEventListener("click", ({ target }) => {
+      const { page, replay } = (target as Element).closest("button")?.dataset ?? {};
+      if (page === "retry") void this.load();
+      else if (page === "back") history.back();
+      else if (replay) void this.replay(replay, target as HTMLElement);
     });
   }
 
-  /** Loads the first page of a list; null: another tab is shown. */
-  show(name: HistoryName | null): void {
-    if (this.name && this.name !== name) update(byId(`panel-${this.name}`), []);
-    [this.name, this.pages, this.failure, this.request] = [name, [], null, null];
-    this.form.hidden = name === null;
-    const api = this.api();
-    if (name === null || !api) return void this.draw();
-    const { fields } = HISTORY[name];
-    for (const field of FIELDS) this.field(field).closest("label")?.toggleAttribute("hidden", !fields.includes(field));
-    // A room's name is unique only within its tenant.
-    if (fields.includes("room") && this.field("room").value.trim()) this.field("tenant").value ||= "default";
-    const filter = Object.fromEntries(FIELDS.map((field) => [field, this.field(field).value.trim()])) as unknown as Filter;
-    void this.load(() => HISTORY[name].load(api, filter), 1);
+  /** Loads the page of an address, if it is one of these lists. */
+  show(api: Api | null, { page, parameters }: Address): void {
+    const before = this.shown?.address;
+    this.shown = api && isHistory(page) ? { api, address: { page, parameters } } : null;
+    const fields: string[] = isHistory(page) ? HISTORY[page].fields.filter((it) => it !== "tenant" || seesBackbone()) : [];
+    [this.panel.hidden, this.form.hidden] = [!this.shown, fields.length === 0];
+    // What is chosen on the map is no part of the list.
+    if (this.shown && before && href(before.page, { ...before.parameters, select: "" }) === href(page, { ...parameters, select: "" })) return;
+    for (const field of this.form.querySelectorAll<HTMLInputElement>("[name]")) {
+      field.disabled = !fields.includes(field.name);
+      field.closest("label")?.toggleAttribute("hidden", field.disabled);
+      field.value = parameters[field.name] ?? (field.name === "by" ? "tenant" : "");
+    }
+    this.result = null;
+    void this.load();
   }
 
   draw(): void {
-    if (this.name === null) return;
-    const panel = byId(`panel-${this.name}`);
-    const last = this.pages.at(-1);
-    const button = (page: string, label: string, disabled = false) => h("button", { type: "button", "data-page": page, disabled }, label);
-    const pager = (...children: Child[]) => h("div", { class: "actions pager" }, ...children);
-    panel.setAttribute("aria-busy", String(this.request !== null));
-    if (this.failure) {
-      const alert = h("p", { role: "alert" }, mark("bad", explain(this.failure.error)));
-      update(panel, [h("div", {}, alert), pager(!!last && button("back", t("back")), button("retry", t("retry")))]);
-    } else if (last) {
-      update(panel, [h("div", {}, ...last.page.draw()), (this.pages.length > 1 || last.page.next !== null) && pager(
-        button("back", t("back"), this.pages.length === 1), h("span", { class: "dim" }, t("page", last.number)), button("next", t("next"), !last.page.next))]);
-    } else update(panel, [this.request && h("p", { class: "dim" }, t("loading"))]);
+    const { shown, result } = this;
+    const button = (page: string, label: string): HTMLElement => h("button", { type: "button", "data-page": page }, label);
+    this.panel.setAttribute("aria-busy", String(this.request !== null));
+    if (!shown || !result) return update(this.panel, [shown && h("p", { class: "dim" }, t("loading"))]);
+    if (result instanceof Error) return update(this.panel, [h("p", { role: "alert" }, mark("bad", explain(result))), button("retry", t("retry"))]);
+    const { page, parameters } = shown.address;
+    update(this.panel, [h("div", {}, ...result.draw()), h("div", { class: "actions pager" }, Boolean(parameters.after) && button("back", t("back")),
+      result.next !== null && h("a", { "data-page": "next", href: href(page, { ...parameters, after: result.next }) }, t(parameters.search ? "searchOlder" : "next")))]);
   }
 
-  private field(name: keyof Filter): HTMLInputElement { return this.form.elements.namedItem(name) as HTMLInputElement; }
-
-  private back(): void {
-    if (!this.failure) this.pages.pop();
-    this.failure = this.request = null;
-    this.draw();
-  }
-
-  private async load(loadPage: () => Promise<Page>, number: number): Promise<void> {
-    const request = loadPage().catch((error: ApiError) => error);
+  private async load(): Promise<void> {
+    const { shown } = this;
+    const request = shown && HISTORY[shown.address.page].load(shown.api, shown.address.parameters).catch((error: ApiError) => error);
     this.request = request;
     this.draw();
-    const page = await request;
+    const result = await request;
     if (request !== this.request) return;
-    this.request = null;
-    this.failure = page instanceof Error ? { error: page, retry: () => void this.load(loadPage, number) } : null;
-    if (!(page instanceof Error)) this.pages.push({ page, number });
+    [this.result, this.request] = [result, null];
     this.draw();
-    // The buttons are below the rows.
-    if (this.pages.length > 1) this.form.scrollIntoView({ block: "nearest" });
+  }
+
+  /** Opens a recording at an edge, through a share that soon expires. */
+  private async replay(recording: string, button: HTMLElement): Promise<void> {
+    // Browsers allow a new tab only during the click.
+    const tab = window.open("", "_blank");
+    if (tab) tab.opener = null;
+    const body = { recording, ttl_s: REPLAY_S, chat: true, reason: "replay from the dashboard" };
+    const share = await this.shown?.api.post<{ url?: string }>(["shares"], body).catch((error: ApiError) => error);
+    const url = share instanceof Error ? undefined : share?.url;
+    if (url && /^https?:/.test(url)) return (tab ?? window).location.assign(url);
+    tab?.close();
+    button.after(mark("bad", share instanceof Error ? explain(share) : t("noEdge")));
   }
 }

@@ -5,6 +5,7 @@ import type { Api, Link, LinkHistory, LinkMark, LinkPoint } from "./api";
 import { during, gridLines, missingRecords, timeAxis } from "./axis";
 import { byNet, type Level, type Pair } from "./health";
 import { stepLine, topOf, xOf } from "./scales";
+import { said } from "./sentences";
 import { clock, type Key, minutes, ms, percent, t } from "./text";
 import { linkName, mark, time } from "./view";
 import { withNet } from "./words";
@@ -90,9 +91,9 @@ function chart(directions: Direction[]): Child[] {
     ...directions.flatMap(({ missing }) => missingRecords(missing)),
     directions.every(({ points }) => points.length === 0) && h("p", { class: "dim" }, t("cause.no_records")),
     h("div", { class: "chart" },
-      h("div", { class: "marks" }, ...marks.map((it) => h("span", { class: `state ${LEVELS[it.kind] ?? "ok"}`, style: at(it), title: `${clock(it.at_ms, now)} ${it.text}` }))),
+      h("div", { class: "marks" }, ...marks.map((it) => h("span", { class: `state ${LEVELS[it.kind] ?? "ok"}`, style: at(it), title: `${clock(it.at_ms, now)} ${said(it.text)}` }))),
       ...plots, timeAxis(period)),
-    marks.length > 0 && h("ul", { class: "paths", tabindex: 0 }, ...marks.slice(0, MAX_LISTED).map((it) => h("li", {}, time(it.at_ms, now), " ", mark(LEVELS[it.kind] ?? "ok", it.text))),
+    marks.length > 0 && h("ul", { class: "paths", tabindex: 0 }, ...marks.slice(0, MAX_LISTED).map((it) => h("li", {}, time(it.at_ms, now), " ", mark(LEVELS[it.kind] ?? "ok", said(it.text)))),
       marks.length > MAX_LISTED && h("li", { class: "dim" }, t("problem.more", marks.length - MAX_LISTED))),
   ];
 }

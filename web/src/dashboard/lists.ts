@@ -1,10 +1,13 @@
 // The lists of what is live: everything that the map shows, and what it does not.
 
 import { h, type Child } from "../shared/dom";
-import { byNet, cpuPercent, sentMbps, usersMbps, worstOf, type Level } from "./health";
-import { problemLevel } from "./problems";
+import { mayOperate, seesBackbone } from "./access";
+import { href } from "./address";
+import { byNet, cpuPercent, problemLevel, sentMbps, usersMbps, worstOf, type Level } from "./health";
+import { roomLinks } from "./problems";
+import { said } from "./sentences";
 import { amount, budgetBar, budgetLevel, budgetState, total } from "./spending";
-import { bitrate, clock, ms, percent, t, wholePercent, type Key } from "./text";
+import { bitrate, clock, ms, named, percent, t, wholePercent, type Key } from "./text";
 import { choose, linkMark, linkName, mark, nodeMark, roomName, roundTrip, table, time, type View } from "./view";
 import { describe, effect, isRoutine, joined, levelOf, takeBack, withNet } from "./words";
 
@@ -12,17 +15,17 @@ import { describe, effect, isRoutine, joined, levelOf, takeBack, withNet } from 
 const MAX_ROWS = 100;
 const ORDER: Level[] = ["bad", "warn", "asked", "ok"];
 
-export type ListName = "nodes" | "links" | "rooms" | "costs" | "changes" | "events";
+export type ListName = "nodes" | "links" | "running" | "costs" | "overrides" | "events";
 
 interface Row { text: string; cells: Child[] }
 
 export const isLive = (tab: string): tab is ListName => Object.hasOwn(LISTS, tab);
 
-export function list(name: ListName, view: View, filter: string, isAll: boolean): Child[] {
+export function list(name: ListName, view: View, filter: string, isAll: boolean, empty: Key): Child[] {
   const { columns, rows, note } = LISTS[name](view, isAll);
   const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
   const found = words.length === 0 ? rows : rows.filter(({ text }) => words.every((word) => text.toLowerCase().includes(word)));
-  if (found.length === 0) return [h("p", { class: "dim" }, note ?? t("none"))];
+  if (found.length === 0) return [h("p", { class: "dim" }, note ?? t(empty))];
   const more = found.length - MAX_ROWS;
   return [table(columns, found.slice(0, MAX_ROWS).map(({ cells }) => cells)), more > 0 && h("p", { class: "dim" }, t("more", more)), note !== undefined && h("p", {}, note)];
 }
@@ -54,18 +57,28 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
       };
     }),
   }),
-  rooms: ({ rooms, problems }) => ({
-    columns: ["room", "streams", "members", "viewers", "edges"],
-    rows: rooms.map(({ room, tenant, streams, edges }) => {
-      const name = roomName(tenant, room);
-      const sum = (of: "members" | "viewers") => String(edges.reduce((sum, edge) => sum + edge[of], 0));
-      const problem = problems.find((it) => it.rooms.includes(`${tenant}/${room}`));
-      return {
-        text: `${name} ${edges.map(({ edge }) => edge).join(" ")}`,
-        cells: [choose(`room/${tenant}/${room}`, problem ? mark(problemLevel(problem), name) : name), streams.map(({ stream }) => stream).join(", ") || "–", sum("members"), sum("viewers"), edges.map(({ edge }) => edge).join(", ")],
-      };
-    }),
-  }),
+  running: ({ rooms, problems }) => {
+    const hurt = new Map([...problems].reverse().flatMap((problem) => problem.rooms.map((name) => [name, problem])));
+    // Behind a partition nothing is known of a room but that it was in use.
+    const used = rooms.filter(({ tenant, room, closed, streams, edges }) => !closed
+      && (streams.length > 0 || edges.some(({ members, viewers }) => members + viewers > 0) || hurt.get(`${tenant}/${room}`)?.is_last_known));
+    return {
+      columns: ["room", "state", "streams", "members", "viewers", "edges", ""],
+      rows: sorted(used.map(({ room, tenant, streams, edges }) => {
+        const [name, problem] = [roomName(tenant, room), hurt.get(`${tenant}/${room}`)];
+        const sum = (of: "members" | "viewers") => (problem?.is_last_known ? "?" : String(edges.reduce((sum, edge) => sum + edge[of], 0)));
+        const state = problem ? mark(problemLevel(problem), named(`problem.${problem.cause}`, problem.cause)) : t("class.live");
+        return {
+          level: problem ? problemLevel(problem) : "ok" as Level,
+          text: `${name} ${edges.map(({ edge }) => edge).join(" ")}`,
+          cells: [
+            seesBackbone() ? choose(`room/${tenant}/${room}`, name) : name, state, streams.map(({ stream }) => stream).join(", ") || "–", sum("members"), sum("viewers"),
+            edges.map(({ edge }) => edge).join(", "), h("a", { href: href("why", { room: name }) }, t("diagnose")),
+          ],
+        };
+      })),
+    };
+  },
   costs: ({ spending }) => ({
     columns: ["network", "pricePerGb", "committed", "traffic", "spent", "projected", "budget", "state"],
     rows: (spending?.nets ?? []).map((it) => ({
@@ -77,14 +90,14 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
     })),
     note: total(spending),
   }),
-  changes: ({ overrides, now }) => ({
+  overrides: ({ overrides, now }) => ({
     columns: ["what", "who", "why", "when", ""],
     rows: overrides.map((set) => ({
       text: `${set.target} ${set.owner} ${set.reason}`,
       cells: [
-        h("span", {}, mark("asked", effect(set)), ` ${set.target}`), set.owner, set.reason,
+        h("span", {}, mark("asked", effect(set)), ` ${said(set.target)}`), set.owner, set.reason,
         `${clock(set.since_ms, now)} – ${set.until_ms === null ? t("forever") : clock(set.until_ms, now)}`,
-        takeBack(set.target, set.kind) && h("button", { type: "button", "data-back": set.target }, t("do.back")),
+        mayOperate() && takeBack(set.target, set.kind) && h("button", { type: "button", "data-back": set.target }, t("do.back")),
       ],
     })),
   }),
@@ -92,7 +105,9 @@ const LISTS: Record<ListName, (view: View, isAll: boolean) => { columns: (Key | 
     columns: ["when", "what"],
     rows: joined(events.filter((event) => isAll || !isRoutine(event))).map((event) => {
       const text = describe(event);
-      return { text, cells: [time(event.at_ms, now), mark(levelOf(event), text)] };
+      const rooms = (event.rooms ?? []) as string[];
+      const moved = rooms.length > 0 && h("details", {}, h("summary", {}, t("movedClasses", Math.max(rooms.length, Number(event.classes)))), ...roomLinks(rooms, event.at_ms));
+      return { text: `${text} ${rooms.join(" ")}`, cells: [time(event.at_ms, now), h("div", {}, mark(levelOf(event), text), moved)] };
     }),
   }),
 };

@@ -73,9 +73,9 @@ export class WorldMap {
     return [...lines].map(([key, { from, to, pairs }]) => {
       const only = pairs.length === 1 ? pairs[0]! : null;
       const selection = only ? `link/${only.a}/${only.b}` : `regions/${key}`;
-      return { level: worst(pairs.map(({ level }) => level)), selection, d: curve(at.get(from)!, at.get(to)!), name: only ? `${only.a} – ${only.b}` : `${from} – ${to}` };
-    }).sort((a, b) => levels.indexOf(a.level) - levels.indexOf(b.level)).map(({ level, selection, d, name }) => (
-      svg("g", { class: `link ${level}${view.selection === selection ? " on" : ""}`, "data-select": selection },
+      return { level: worst(pairs.map(({ level }) => level)), selection, isCut: pairs.some(({ links }) => links.some(({ up }) => !up)), d: curve(at.get(from)!, at.get(to)!), name: only ? `${only.a} – ${only.b}` : `${from} – ${to}` };
+    }).sort((a, b) => levels.indexOf(a.level) - levels.indexOf(b.level)).map(({ level, selection, isCut, d, name }) => (
+      svg("g", { class: `link ${level}${isCut ? " cut" : ""}${view.selection === selection ? " on" : ""}`, "data-select": selection },
         svg("title", {}, name), svg("path", { class: "hit", d }), svg("path", { d }))));
   }
 
@@ -90,12 +90,12 @@ export class WorldMap {
 
   private cluster({ region, dots, label }: Cluster, nodes: Map<string, KnownNode>, view: View): SVGElement[] {
     const marks = dots.map(({ id, x, y }) => {
-      const { level, role, state } = nodes.get(id)!;
+      const { level, role, state, lost_ms } = nodes.get(id)!;
       const selection = `node/${id}`;
       const shape = role === "relay"
         ? svg("circle", { cx: x, cy: y, r: DOT })
         : svg("rect", { x: x - DOT + 1, y: y - DOT + 1, width: 2 * DOT - 2, height: 2 * DOT - 2 });
-      return svg("g", { class: `node ${level}${view.selection === selection ? " on" : ""}`, "data-select": selection },
+      return svg("g", { class: `node ${level}${lost_ms === undefined ? "" : " lost"}${view.selection === selection ? " on" : ""}`, "data-select": selection },
         svg("title", {}, `${id}: ${t(`state.${state}`)}`), svg("circle", { class: "hit", cx: x, cy: y, r: DOT + 3 }), shape);
     });
     return [...marks, svg("text", { x: label.x, y: label.y, "text-anchor": label.anchor }, region)];

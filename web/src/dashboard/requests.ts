@@ -1,7 +1,8 @@
 // What an operator can ask for, as requests of the API. Pure but for the texts.
 
 import type { ListedOverride } from "./api";
-import type { KnownNode, Pair } from "./health";
+import type { KnownNode } from "./health";
+import { said } from "./sentences";
 import { t } from "./text";
 import { linkName, overrideText } from "./view";
 import { takeBack } from "./words";
@@ -36,11 +37,11 @@ export function forNode(action: "cordon" | "drain", { id, role }: KnownNode): Re
   };
 }
 
-export function forLink(action: "cordon" | "cost", { a, b }: Pair): Request {
+/** The ends are nodes, or regions as `region:NAME`. */
+export function forLink(action: "cordon" | "cost", a: string, b: string): Request {
   const steps = (choices: Choices) => {
-    const directions = [[a, b], [b, a]].filter(([from]) => choices.from === null || choices.from === from);
     const cost = action === "cost" ? { added_ms: choices.add_ms } : {};
-    return directions.map((ends) => ({ path: ["links", ...ends, action], body: { ...cost, ...options(choices) } }));
+    return [{ path: ["links", ...(choices.from === b ? [b, a] : [a, b]), action], body: { ...cost, ...options(choices), both: choices.from === null } }];
   };
   const name = linkName(a, b);
   return {
@@ -53,14 +54,16 @@ export function forLink(action: "cordon" | "cost", { a, b }: Pair): Request {
 export function forOverrides(sets: ListedOverride[], now: number): Request | null {
   const steps = sets.map(({ target, kind }) => takeBack(target, kind)).filter((step) => step !== null);
   if (steps.length === 0) return null;
-  const about = sets.map((set) => `${set.target}, ${overrideText(set, now)}`).join("; ");
-  return { verb: t("do.back"), target: sets.map(({ target }) => target).join(", "), about: t("about.back", about), fields: [], steps: () => steps };
+  const about = sets.map((set) => `${said(set.target)}, ${overrideText(set, now)}`).join("; ");
+  return { verb: t("do.back"), target: sets.map(({ target }) => said(target)).join(", "), about: t("about.back", about), fields: [], steps: () => steps };
 }
 
-/** The cordons or costs of a link in both directions, or the override of a node; also those of their regions. */
+/** The cordons or costs of a link or of two regions in both directions, or the override of a node; also those of their regions. */
 export function overridesOf(selection: string, action: string, all: ListedOverride[], nodes: KnownNode[]): ListedOverride[] {
   const [kind, a, b] = selection.split("/");
-  const covers = (name?: string, id?: string) => name === id || name === `region:${nodes.find((node) => node.id === id)?.region}`;
+  const regionOf = (id?: string) => nodes.find((node) => node.id === id)?.region;
+  const covers = (name?: string, id?: string) => (
+    kind === "regions" ? name === `region:${id}` || regionOf(name) === id : name === id || name === `region:${regionOf(id)}`);
   return all.filter((set) => {
     const path = takeBack(set.target, set.kind)?.path;
     if (!path || path.at(-1) !== (action === "uncost" ? "cost" : action)) return false;

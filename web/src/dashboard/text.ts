@@ -5,10 +5,11 @@ import { chinese } from "./chinese";
 import { english, type Key } from "./english";
 
 export type { Key } from "./english";
-export { preferred, type Language } from "../shared/texts";
+export { chooseLanguage } from "../shared/texts";
 
 const texts = new Texts<Key>({ en: english, zh: chinese });
 
+export const language = (): Language => texts.language;
 export function setLanguage(to: Language): void { texts.language = to; }
 export const t = (key: Key, ...values: (string | number)[]) => texts.fill(key, Object.fromEntries(values.entries()));
 export const fill = (key: Key, values: Record<string, unknown>) => texts.fill(key, values);

@@ -2,7 +2,8 @@
 
 import { h, type Child } from "../shared/dom";
 import type { Event, Link, ListedOverride, Override, Problem, Room, Spending, Trace } from "./api";
-import { linkLevel, linkState, type KnownNode, type Level, type Pair } from "./health";
+import { seesBackbone } from "./access";
+import { linkState, type KnownLink, type KnownNode, type Level, type Pair } from "./health";
 import { clock, ms, t, type Key } from "./text";
 import { effect } from "./words";
 
@@ -23,10 +24,13 @@ export interface View {
   selection: Selection | null;
   /** Of the room that is chosen. */
   trace: Trace | null;
+  /** What would be lost with the edge that is chosen, if it is drained. Null until that is known. */
+  onlyCopies: string[] | null;
 }
 
 /** A button that chooses something. */
-export const choose = (selection: Selection, ...label: Child[]) => h("button", { type: "button", class: "choose", "data-select": selection }, ...label);
+export const choose = (selection: Selection, ...label: Child[]) => (
+  seesBackbone() ? h("button", { type: "button", class: "choose", "data-select": selection }, ...label) : h("span", {}, ...label));
 
 /** A time that is not broken into two lines. */
 export const time = (at: number, now: number) => h("time", {}, clock(at, now));
@@ -35,10 +39,10 @@ export const mark = (level: Level, text: string) => h("span", { class: `state ${
 
 export const nodeMark = ({ level, state }: KnownNode) => mark(level, t(`state.${state}`));
 
-export function linkMark(link: Link) {
-  const state = linkState(link);
-  const isCostly = state === "up" && linkLevel(link) === "asked";
-  return mark(linkLevel(link), t(isCostly ? "link.costly" : `link.${state}`));
+/** Its own state, and what an operator has set. */
+export function linkMark(link: KnownLink) {
+  const set = link.overrides.flatMap(({ kind }) => (kind === "cordon" ? [t("link.cordoned")] : kind.startsWith("cost") ? [t("link.costly")] : []));
+  return mark(link.level, [t(`link.${linkState(link)}`), ...new Set(set)].join(", "));
 }
 
 export const roomName = (tenant: string, room: string) => (tenant === "default" ? room : `${tenant}/${room}`);

@@ -2,6 +2,7 @@
 
 import type { Event, HopNets, Override } from "./api";
 import type { Level } from "./health";
+import { said } from "./sentences";
 import { fill, hasText, t } from "./text";
 
 /** An override's effect, such as "Cost + 500 ms". */
@@ -10,7 +11,7 @@ export function effect(set: Partial<Override>): string {
     case "cost_added": return t("kind.cost_added", (set.added_us ?? 0) / 1_000);
     case "cost_factor": return t("kind.cost_factor", set.factor ?? 1);
     case "price": return t("kind.price", set.price ?? 0);
-    case "pin": return t("kind.pin", (set.nodes ?? []).join(" → "));
+    case "pin": return t("kind.pin", [...set.nodes ?? []].reverse().join(" → "));
     case "cordon": case "drain": return t(`kind.${set.kind}`);
     // A newer controller may know more.
     default: return String(set.kind);
@@ -36,7 +37,7 @@ export function takeBack(target: string, kind: Override["kind"]): { path: string
     const verb = { "cost of ": "cost", "price of ": "price", "": "uncordon" }[link[1]!]!;
     return { path: ["links", link[2]!, link[3]!, verb], body: link[4] ? { net: link[4] } : {} };
   }
-  const pin = /^path from (\S+) to (\S+)$/.exec(target);
+  const pin = /^path to (\S+) from (\S+)$/.exec(target);
   return pin && { path: ["routes", "unpin"], body: { from: pin[1], to: pin[2] } };
 }
 
@@ -57,6 +58,7 @@ export function levelOf(event: { t: string } & Record<string, unknown>): Level {
 export function describe(event: { t: string } & Record<string, unknown>): string {
   const values: Record<string, unknown> = { ...event };
   let key = `event.${event.t}`;
+  for (const name of ["target", "reason"]) if (typeof event[name] === "string") values[name] = said(event[name]);
   if (event.t === "override_set") values.kind = effect(event.what as Partial<Override>);
   if (event.t === "link_down" || event.t === "link_up") values.to = withNet(String(event.to), event.net as string);
   if (event.t === "route_switched") {
@@ -85,7 +87,8 @@ export function joined(events: Event[]): Event[] {
     const last = lines.at(-1);
     const isSame = event.t === "route_switched" && (last?.t === event.t || last?.t === "routes_switched")
       && losesPath(last) === losesPath(event) && reasonOf(last) === reasonOf(event) && Math.abs(last.at_ms - event.at_ms) < TOGETHER_MS;
-    if (isSame) lines[lines.length - 1] = { ...last, t: "routes_switched", count: Number(last.count ?? 1) + 1, reason: last.reason === event.reason ? event.reason : reasonOf(event) };
+    const rooms = [...new Set([last?.rooms ?? [], event.rooms ?? []].flat())];
+    if (isSame) lines[lines.length - 1] = { ...last, t: "routes_switched", rooms, count: Number(last.count ?? 1) + 1, reason: last.reason === event.reason ? event.reason : reasonOf(event) };
     else lines.push(event);
   }
   return lines;

@@ -1,6 +1,7 @@
 //! The one list of what is wrong with the backbone (docs/operator/problems.md). Pure.
 //!
-//! [`find`] names each cause once, and gives it the classes that it hurts. [`Tracker`] follows the causes over time.
+//! [`find`] names each cause once, and gives it the classes that it hurts. [`Tracker`] follows the causes over time, and
+//! [`Notices`] says what the operator's webhook is told.
 //!
 //! * `nodes`: nodes that are down or warn; `partition`: whole regions. `links`: the links between two regions.
 //! * `streams`: finds the cause of each stream that edges report as impaired.
@@ -9,6 +10,7 @@
 mod links;
 mod logs;
 mod nodes;
+mod notices;
 pub(crate) mod partition;
 mod streams;
 #[cfg(test)]
@@ -19,8 +21,9 @@ mod upkeep;
 use std::collections::BTreeMap;
 
 use longspan_api::{Group, Link, ListedOverride, Node, Problem, ProblemCause, Severity, StoreLoss};
+use longspan_proto::ids::NodeId;
 
-pub use self::{tracker::Tracker, upkeep::Upkeep};
+pub use self::{notices::Notices, tracker::Tracker, upkeep::Upkeep};
 
 /// The rooms and nodes that a problem names.
 const MAX_NAMED: usize = 100;
@@ -39,6 +42,8 @@ pub struct Facts {
     pub nodes: Vec<Node>,
     /// All links.
     pub links: Vec<Link>,
+    /// For links that are down: the path that replaces each, from its sender to its receiver.
+    pub detours: Vec<Vec<NodeId>>,
     /// All placement groups, each with its running classes if it has no leader.
     pub groups: Vec<(Group, Classes)>,
     /// The overrides in effect.

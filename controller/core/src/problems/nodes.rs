@@ -173,9 +173,11 @@ fn warnings(node: &Node) -> Option<Finding> {
         .iter()
         .filter(|_| node.up)
         .flat_map(|status| &status.warnings);
-    // Those are part of the store's problem.
+    // Those are part of the store's problem, and of a link's.
     let own = own
-        .filter(|warning| !warning.starts_with(KEPT_BY_NODE))
+        .filter(|warning| {
+            !warning.starts_with(KEPT_BY_NODE) && !warning.starts_with("UDP is blocked to ")
+        })
         .cloned();
     let certificate = node
         .certificate

@@ -28,7 +28,7 @@ fn node(region: &str, role: &str) -> Node {
 fn link(from: String, to: String) -> Link {
     made(json!({
         "from": from, "to": to, "net": "internet", "up": true, "loss": 0.0, "rate_mbps": 0.0, "capacity_mbps": 100.0,
-        "full": false, "price": 0.0, "neighbours": true, "overrides": [], "since_ms": START_MS,
+        "full": false, "price": 0.0, "neighbours": true, "overrides": [], "since_ms": START_MS - 60_000,
     }))
 }
 
@@ -77,6 +77,7 @@ impl Evening {
                 )),
                 keys: Ok(Vec::new()),
                 webhooks: Ok(Vec::new()),
+                problem_webhook: Ok(None),
                 limits: Ok(Vec::new()),
                 capacity: Ok(Default::default()),
                 database: Ok(made(
@@ -134,10 +135,7 @@ impl Evening {
     }
 
     fn impair(&mut self, room: &str, path: &str, late_ms: u32) {
-        let path = Vec::from_iter(
-            path.split(' ')
-                .map(|id| id.parse::<longspan_proto::ids::NodeId>().unwrap()),
-        );
+        let path = Vec::from_iter(path.split(' ').map(|id| id.parse::<NodeId>().unwrap()));
         let status = self.node(path.last().unwrap()).status.as_mut().unwrap();
         status.impaired.push(ImpairedStream {
             room: format!("north/{room}"),
@@ -254,6 +252,31 @@ fn a_cut_with_a_lossy_detour_is_one_problem() {
 }
 
 #[test]
+fn a_detour_is_part_of_its_cut_while_it_is_repaired_and_just_after_the_cut_has_ended() {
+    let mut evening = Evening::new();
+    evening.cut(&["hk", "cn"]);
+    evening.lose(&["sg", "cn"], 0.3);
+    evening.facts.detours = vec![made(json!(["hk-relay", "sg-relay", "cn-relay"]))];
+    evening.shows(30, &["warning link cn ↔ hk []"]);
+
+    let now_ms = evening.facts.now_ms;
+    evening.links(&["hk", "cn"], |it| {
+        (it.link.up, it.since_ms) = (true, now_ms)
+    });
+    evening.impair("math", DETOUR, 2_000);
+    evening.shows(10, &["info link cn ↔ sg []"]);
+    evening.impair("art", DIRECT, 2_000);
+    evening.shows(2, &["info link cn ↔ sg []"]);
+    evening.shows(
+        20,
+        &[
+            "critical link cn ↔ sg [north/math]",
+            "critical region cn [north/art]",
+        ],
+    );
+}
+
+#[test]
 fn a_flapping_link_is_one_problem_in_history() {
     let mut evening = Evening::new();
     for _ in 0..100 {
@@ -280,6 +303,17 @@ fn a_dead_relay_is_one_problem_and_a_restart_is_a_note() {
     evening.impair("math", DIRECT, 900);
     evening.shows(2, &["critical node sg-relay [north/math]"]);
     assert_eq!(evening.history.len(), 1, "{:#?}", evening.history);
+}
+
+#[test]
+fn an_edge_that_took_a_class_with_it_is_never_just_a_note() {
+    let mut evening = Evening::new();
+    evening.facts.lost_classes = [("cn-edge".into(), [("north/math".into(), 30)].into())].into();
+    evening.kill("cn-edge");
+    evening.shows(2, &["critical node cn-edge [north/math]"]);
+    // Its lease has ended.
+    evening.facts.lost_classes.clear();
+    evening.shows(40, &["warning node cn-edge [north/math]"]);
 }
 
 #[test]
@@ -373,15 +407,15 @@ fn overrides_are_notes_and_hide_no_fault() {
     evening.cut(&["hk", "cn"]);
     evening.links(&["hk", "cn"], |it| it.overrides = vec![set("cordon")]);
     evening.facts.overrides.push(ListedOverride {
-        target: "path from a to b".into(),
-        set: set("pin"),
+        target: "path to a from b".into(),
+        set: made(json!({"kind": "pin", "nodes": ["c", "b"], "reason": "cables", "owner": "ann", "since_ms": START_MS})),
     });
     let node = evening.node("sg-edge");
     (node.state, node.set) = ("cordoned".into(), Some(set("cordon")));
     let expected = [
         "info link cn ↔ hk: cn-relay → hk-relay (cordoned) is down, like 1 other link",
         "info node sg-edge: cordoned (ann: cables)",
-        "info path from a to b: pinned (ann: cables)",
+        "info path to a from b: pinned to b → c → a (ann: cables)",
     ];
     assert_eq!(evening.messages(), expected);
 }

@@ -180,6 +180,11 @@ impl Entry {
         } else if now_ms < self.critical_until && !self.classes.is_empty() {
             problem.severity = Severity::Critical;
         }
+        // A node that took classes with it is not just restarting.
+        let has_hurt = problem.cause == Cause::NodeDown && !self.classes.is_empty();
+        if has_hurt && problem.severity == Severity::Info {
+            problem.severity = Severity::Warning;
+        }
         let since_ms = Some(problem.since_ms)
             .filter(|ms| *ms > 0)
             .unwrap_or(found_ms);

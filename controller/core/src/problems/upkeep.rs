@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longspan_api::{
     BackboneVersion, Capacity, Controllers, Database, DatabaseState, Erasure, LimitUsage,
-    ProblemCause as Cause, RecordingState, Recordings,
+    ProblemCause as Cause, ProblemWebhook, RecordingState, Recordings,
     Severity::{Critical, Info, Warning},
     SigningKey, Spending, Webhook,
     text::{counted, listed},
@@ -37,6 +37,7 @@ pub struct Upkeep {
     pub version: Checked<BackboneVersion>,
     pub keys: Checked<Vec<SigningKey>>,
     pub webhooks: Checked<Vec<Webhook>>,
+    pub problem_webhook: Checked<Option<ProblemWebhook>>,
     pub limits: Checked<Vec<LimitUsage>>,
     pub capacity: Checked<Capacity>,
     pub database: Checked<Database>,
@@ -95,6 +96,17 @@ pub(super) fn find(facts: &Facts, upkeep: Option<&Upkeep>) -> Vec<Finding> {
     });
     found.check("webhooks", &upkeep.webhooks, |all| {
         all.iter().filter_map(webhook)
+    });
+    found.check("problem webhook", &upkeep.problem_webhook, |it| {
+        let finding = warning(
+            Cause::Webhook,
+            "problem webhook".into(),
+            it.as_ref()?.error.as_slice(),
+        )?;
+        Some(finding.next(
+            "Repair its receiver, or set another URL",
+            "problem-webhook show",
+        ))
     });
     found.check("limits", &upkeep.limits, |all| all.iter().filter_map(limit));
     found.check("capacity", &upkeep.capacity, |all| {

@@ -1,10 +1,9 @@
 //! Keys of resources in the store.
 
-use std::{fmt, str::FromStr};
+use std::fmt;
 
-use longspan_proto::ids::{
-    Generation, NameError, Net, NodeId, Region, Room, RoomName, Stream, Tenant,
-};
+pub use longspan_api::Scope;
+use longspan_proto::ids::{Generation, Net, NodeId, Region, Room, RoomName, Stream, Tenant};
 use longspan_store::{ELECTION, ROOT, format_key, parse_key};
 
 /// The keys of the platform's resources that the state mirrors ([`longspan_store::Resource::KEYS`]).
@@ -116,8 +115,8 @@ pub enum Target {
     Cost(Link),
     /// `links/{from}/{to}/{net}/price`.
     Price(Link),
-    /// `pins/{from}/{to}`: a pinned path.
-    Pin(NodeId, NodeId),
+    /// `pins/{from}/{to}`: a pinned path, from the receiver to the sender.
+    Pin(Scope, Scope),
 }
 
 impl Target {
@@ -129,6 +128,18 @@ impl Target {
         }
     }
 
+    /// The nodes and regions that it names.
+    pub fn scopes(&self) -> Vec<Scope> {
+        match self {
+            Target::Node(id) => vec![Scope::Node(id.clone())],
+            Target::Region(region) => vec![Scope::Region(region.clone())],
+            Target::Cordon(Link { from, to, .. })
+            | Target::Cost(Link { from, to, .. })
+            | Target::Price(Link { from, to, .. })
+            | Target::Pin(from, to) => vec![from.clone(), to.clone()],
+        }
+    }
+
     /// The same for the opposite direction of a link.
     pub fn reversed(&self) -> Target {
         let mut target = self.clone();
@@ -136,37 +147,6 @@ impl Target {
             std::mem::swap(&mut link.from, &mut link.to);
         }
         target
-    }
-}
-
-/// One node, or all present and future nodes of a region.
-///
-/// A region sorts first, so of two overrides of a link the more specific one is applied last.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Scope {
-    /// `region:{region}`. That is no valid name of a node.
-    Region(Region),
-    /// `{id}`.
-    Node(NodeId),
-}
-
-impl FromStr for Scope {
-    type Err = NameError;
-
-    fn from_str(text: &str) -> Result<Scope, NameError> {
-        match text.strip_prefix("region:") {
-            Some(region) => region.parse().map(Scope::Region),
-            None => text.parse().map(Scope::Node),
-        }
-    }
-}
-
-impl fmt::Display for Scope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Scope::Region(region) => write!(f, "region:{region}"),
-            Scope::Node(id) => id.fmt(f),
-        }
     }
 }
 
@@ -190,7 +170,7 @@ impl fmt::Display for Target {
             Target::Cordon(link) => write!(f, "link {link}"),
             Target::Cost(link) => write!(f, "cost of link {link}"),
             Target::Price(link) => write!(f, "price of link {link}"),
-            Target::Pin(from, to) => write!(f, "path from {from} to {to}"),
+            Target::Pin(from, to) => write!(f, "path to {from} from {to}"),
         }
     }
 }
@@ -249,8 +229,7 @@ impl Key {
             ["overrides", "nodes", id] => Key::Override(Target::Node(NodeId::new(id).ok()?)),
             ["overrides", "regions", region] => Key::Override(Target::Region(region.parse().ok()?)),
             ["overrides", "pins", from, to] => {
-                let (from, to) = (NodeId::new(from).ok()?, NodeId::new(to).ok()?);
-                Key::Override(Target::Pin(from, to))
+                Key::Override(Target::Pin(from.parse().ok()?, to.parse().ok()?))
             }
             ["overrides", "links", from, to, net, kind] => {
                 let link = Link {

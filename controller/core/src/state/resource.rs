@@ -369,7 +369,7 @@ pub enum OverrideKind {
     /// The path to take.
     Pin {
         /// The nodes after the first, including the last.
-        nodes: Vec<NodeId>,
+        nodes: Vec<longspan_api::Scope>,
     },
 }
 

@@ -1,7 +1,7 @@
 //! Classes: each use of a room, with its attendance and usage. They are [history](longspan_store::archive).
 //!
 //! * `class`: what is stored; [`register`]: adds up attendance.
-//! * `collect`: makes classes of the journals' events; `details`: answers requests; `attended`: who was in which.
+//! * `collect`: makes classes of the journals' events; `details`, `search`: answer requests; `attended`: who was in which.
 //! * `settle`: waits for the nodes that have served a class; `absence`: which are missing; `usage`: adds their traffic.
 //! * `assess`: finds how a class went; `report`: what is stored of that.
 
@@ -13,6 +13,7 @@ mod collect;
 mod details;
 pub mod register;
 mod report;
+mod search;
 mod settle;
 mod usage;
 mod visits;

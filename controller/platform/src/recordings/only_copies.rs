@@ -100,7 +100,7 @@ impl Recordings {
         let lost = lost.join(", and of ");
         Ok((!lost.is_empty()).then(|| {
             format!(
-                "{edge} has the only copy of {lost}; while it runs, longspan node drain --retire waits for copies at other \
+                "{edge} has the only copy of {lost}; while it runs, longspan node retire waits for copies at other \
                  edges, and longspan recording move --from-edge {edge} --to STORE moves them to a bucket"
             )
         }))

@@ -153,10 +153,7 @@ impl Recording {
         let Facts { room, edges, .. } = *facts;
         let status = |recorder: &Recorder| self.recorder_status(recorder, edges);
         let working = Vec::from_iter(self.running().filter(|recorder| {
-            // One that drains fails without an error.
-            let is_losing =
-                status(recorder).is_some_and(|it| it.is_failing && !it.error.is_empty());
-            !is_losing && !self.is_useless(recorder, facts)
+            !self.is_losing(recorder, edges) && !self.is_useless(recorder, facts)
         }));
         let is_stored = |stream: &str| working.iter().any(|it| self.receives(it, stream, edges));
         let lacks_stream = !room.streams.keys().all(|stream| is_stored(stream))

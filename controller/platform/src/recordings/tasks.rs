@@ -145,6 +145,12 @@ impl Recording {
         recorder.until_ms == 0 && edge.is_some_and(|it| !it.is_lost) && !is_failing
     }
 
+    /// Whether a recorder loses media. One that drains also fails, so that it is replaced, but without an error.
+    pub(super) fn is_losing(&self, recorder: &Recorder, edges: &Edges) -> bool {
+        let status = self.recorder_status(recorder, edges);
+        status.is_some_and(|it| it.is_failing && !it.error.is_empty())
+    }
+
     /// Whether a recorder that responds has not uploaded everything.
     pub(super) fn is_uploading(&self, edges: &Edges) -> bool {
         let mut all = self.progress.recorders.iter();

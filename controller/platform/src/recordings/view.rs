@@ -45,12 +45,11 @@ pub fn problems(recording: &Recording, room: &RoomActivity, edges: &Edges) -> Ve
     let worker = it.worker.as_ref().zip(recording.worker_status(edges));
     let worker = worker.filter(|(_, status)| !status.error.is_empty());
     problems.extend(worker.map(|(worker, status)| format!("{}: {}", worker.edge, status.error)));
-    if it.ended_ms == 0
-        && !it
-            .recorders
-            .iter()
-            .any(|it| recording.is_healthy(it, edges))
-    {
+    let is_recorded = it.recorders.iter().any(|it| {
+        let responds = edges.get(&it.edge).is_some_and(|edge| !edge.is_lost);
+        it.until_ms == 0 && responds && !recording.is_losing(it, edges)
+    });
+    if it.ended_ms == 0 && !is_recorded {
         problems.push(format!(
             "no edge records it ({})",
             explain(edges, recording.need(room, true))

@@ -112,20 +112,34 @@ impl Webhook {
     /// The request that delivers an event.
     fn request(&self, cipher: &Cipher, event: &api::RoomEvent) -> Result<Request<Bytes>, Error> {
         let (url, secret) = (self.url.reveal(cipher)?, cipher.reveal(&self.secret)?);
-        let body = serde_json::to_string(event).map_err(|why| Error::Invalid(why.to_string()))?;
-        let timestamp = unix_ms() / 1_000;
-        let request = Request::post(url)
-            .header(header::CONTENT_TYPE, "application/json")
-            .header("webhook-id", &event.id)
-            .header("webhook-timestamp", timestamp)
-            .header(
-                "webhook-signature",
-                sign(&secret, &event.id, timestamp, &body).map_err(Error::Invalid)?,
-            );
-        request
-            .body(body.into())
-            .map_err(|why| Error::Invalid(why.to_string()))
+        signed_request(&url, &secret, &event.id, event)
     }
+}
+
+pub(crate) fn new_secret() -> Result<String, Error> {
+    Ok(format!(
+        "{SECRET_PREFIX}{}",
+        STANDARD.encode(random::<32>()?)
+    ))
+}
+
+pub(crate) fn signed_request(
+    url: &str,
+    secret: &str,
+    id: &str,
+    body: &impl Serialize,
+) -> Result<Request<Bytes>, Error> {
+    let body = serde_json::to_string(body).map_err(|why| Error::Invalid(why.to_string()))?;
+    let timestamp = unix_ms() / 1_000;
+    let signature = sign(secret, id, timestamp, &body).map_err(Error::Invalid)?;
+    let request = Request::post(url)
+        .header(header::CONTENT_TYPE, "application/json")
+        .header("webhook-id", id)
+        .header("webhook-timestamp", timestamp)
+        .header("webhook-signature", signature);
+    request
+        .body(body.into())
+        .map_err(|why| Error::Invalid(why.to_string()))
 }
 
 fn sign(secret: &str, id: &str, timestamp: u64, body: &str) -> Result<String, String> {
@@ -209,7 +223,7 @@ impl Webhooks {
             self.check_livekit(tenant, key).await?;
         }
         let url = self.cx.settings.outbound.check(url).await?.to_string();
-        let secret = format!("{SECRET_PREFIX}{}", STANDARD.encode(random::<32>()?));
+        let secret = new_secret()?;
         let cipher = self.cx.cipher().await?;
         let webhook = Webhook {
             id: format!("wh-{}", hex(&random::<8>()?)),

@@ -57,7 +57,7 @@ fn a_pin_does_not_override_residency() {
     let time = world.now().time;
     let class = world.router.class(time, &within(&[b"CN"])).unwrap();
     let pin = vec![node("b"), node("d")];
-    world.set(|o| _ = o.pins.insert((node("a"), node("d")), pin));
+    world.set(|o| o.pins = pinned("a", &pin));
     assert_eq!(world.paths("a", "d"), "b d | c d");
     assert_eq!(world.paths_of(class, "a", "d"), "c d | d");
     let why = world.router.explain_in(class, &node("a"), &node("d"), &[]);

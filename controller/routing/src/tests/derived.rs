@@ -93,7 +93,7 @@ fn operators_settings_apply() {
     let [_, ending] = with(&|o| _ = o.links.insert((node("a"), node("e-1"), None), cordoned));
     assert_eq!(ending, "c a | c d b a");
     let pin = ["a", "d"].map(node).to_vec();
-    let [pinned, _] = with(&|o| _ = o.pins.insert((node("e-1"), node("d")), pin.clone()));
+    let [pinned, _] = with(&|o| o.pins = pinned("e-1", &pin));
     assert_eq!(pinned, "a d | c d");
 }
 

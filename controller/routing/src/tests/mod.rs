@@ -524,3 +524,12 @@ fn clock_offsets_do_not_matter() {
     let shown: Vec<_> = skewed.router.links().iter().map(|l| l.delay_ms).collect();
     assert_eq!(shown[0], Some(40.0), "the offset is not shown as delay");
 }
+
+fn scopes(nodes: &[NodeId]) -> Vec<Scope> {
+    nodes.iter().cloned().map(Scope::Node).collect()
+}
+
+fn pinned(from: &str, nodes: &[NodeId]) -> BTreeMap<(Scope, Scope), Vec<Scope>> {
+    let ends = (node(from).into(), nodes[nodes.len() - 1].clone().into());
+    [(ends, scopes(nodes))].into()
+}

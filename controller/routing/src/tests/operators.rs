@@ -207,8 +207,11 @@ fn a_full_link_keeps_its_paths_and_gets_no_new_ones() {
 fn a_pin_applies_while_it_is_usable() {
     let mut world = World::square();
     let pin = vec![node("c"), node("d")];
-    assert_eq!(world.router.check_pin(&node("a"), &pin), Ok(()));
-    let routed = world.set(|o| _ = o.pins.insert((node("a"), node("d")), pin.clone()));
+    assert_eq!(
+        world.router.check_pin(&node("a").into(), &scopes(&pin)),
+        Ok(())
+    );
+    let routed = world.set(|o| o.pins = pinned("a", &pin));
     assert_eq!(world.paths("a", "d"), "c d | b d");
     assert_eq!(reasons(&routed), ["an operator pinned the new path"]);
     let table = world.router.table(&node("a")).unwrap();
@@ -266,7 +269,10 @@ fn an_unusable_pin_is_refused_with_the_reason() {
         ("b", "c d", "c is draining; no path may cross it"),
     ] {
         let nodes: Vec<NodeId> = path.split_whitespace().map(node).collect();
-        let refused = world.router.check_pin(&node(from), &nodes).unwrap_err();
+        let refused = world
+            .router
+            .check_pin(&node(from).into(), &scopes(&nodes))
+            .unwrap_err();
         assert_eq!(refused.to_string(), reason);
     }
 }

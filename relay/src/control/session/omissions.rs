@@ -24,8 +24,7 @@ const LONGEST: Duration = Duration::from_secs(24 * 3_600);
 #[derive(Debug, Default)]
 pub(super) struct Omissions {
     nodes: BTreeMap<NodeId, Omitted>,
-    has_had_session: bool,
-    /// The next directory shows what has happened since the last session.
+    /// The next directory shows what has happened since the last session, which may have been before a restart.
     is_returning: bool,
 }
 
@@ -44,7 +43,7 @@ impl Omissions {
 
     /// Nobody could rejoin while the border was closed, so the time for that starts again.
     pub fn handle_session(&mut self, now: Time) {
-        self.is_returning = std::mem::replace(&mut self.has_had_session, true);
+        self.is_returning = true;
         for node in self.nodes.values_mut() {
             node.until = now + REJOIN;
         }

@@ -112,6 +112,6 @@ async fn shows_the_budget(page: &mut Page) {
         &shows("problems", "Budget: net leased"),
     )
     .await;
-    dashboard::click(page, "#tab-costs").await;
-    dashboard::until(page, "the saving", &shows("panel-costs", "internet only")).await;
+    dashboard::open(page, "costs").await;
+    dashboard::until(page, "the saving", &shows("live", "internet only")).await;
 }

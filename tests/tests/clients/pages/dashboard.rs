@@ -28,6 +28,17 @@ pub async fn click(page: &mut Page, selector: &str) {
     page.eval(&click).await;
 }
 
+/// Goes to a page, such as `nodes?filter=hk`, once the dashboard has loaded.
+pub async fn open(page: &mut Page, name: &str) {
+    until(
+        page,
+        "the navigation",
+        "!!document.querySelector('#sections a')",
+    )
+    .await;
+    page.eval(&format!("location.hash = '#/' + {name:?}")).await;
+}
+
 pub fn address(backbone: &Backbone) -> (String, String) {
     let text = |key: &str| backbone.info[key].as_str().expect("text").to_owned();
     (text("dashboard"), text("admin_token"))
@@ -40,7 +51,7 @@ async fn it_shows_a_link_that_is_cut_until_it_is_repaired() {
     let mut page = Page::open(&format!("{url}#token={token}")).await;
     // On a busy machine links are slow; down they are not.
     let well =
-        "!!document.querySelector('#map .link') && !document.querySelector('#map .link.bad')";
+        "!!document.querySelector('#map .link') && !document.querySelector('#map .link.cut')";
     until(&mut page, "the map shows no fault", well).await;
     assert_eq!(page.eval("location.hash").await, "", "the token is hidden");
 
@@ -48,10 +59,22 @@ async fn it_shows_a_link_that_is_cut_until_it_is_repaired() {
         backbone.run_ok(&["lab", "link", verb, "hk", "sg"]);
     };
     lab("cut");
-    let drawn = "!!document.querySelector('#map .link.bad')";
+    let drawn = "!!document.querySelector('#map .link.cut:not(.ok)')";
     until(&mut page, "the map shows the fault", drawn).await;
-    let problem = "#problems [data-select='link/hk-relay-1/sg-relay-1']";
-    click(&mut page, problem).await;
+    click(&mut page, "#problems [data-select='regions/hk/sg']").await;
+    click(&mut page, "#details [data-do=cordon]").await;
+    until(
+        &mut page,
+        "a preview of the cordon",
+        "/affected|changed/.test(document.querySelector('dialog[open] .preview')?.textContent)",
+    )
+    .await;
+    click(&mut page, "dialog .cancel").await;
+    click(
+        &mut page,
+        "#details [data-select='link/hk-relay-1/sg-relay-1']",
+    )
+    .await;
     let title = "document.getElementById('details-title').textContent";
     until(
         &mut page,
@@ -74,6 +97,14 @@ async fn it_shows_a_link_that_is_cut_until_it_is_repaired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_signs_in_drains_a_relay_and_takes_it_back() {
     let backbone = Backbone::start(&ARGS);
+    let _publisher = Publisher::start(
+        &format!("{}/live/math/teacher", backbone.region("sg").rtmp),
+        0,
+    );
+    eventually("a placement group", async || {
+        backbone.api("/api/v1/groups").await[0].is_object()
+    })
+    .await;
     let (url, token) = address(&backbone);
     let mut page = Page::open(&url).await;
     let sign_in = async |page: &mut Page, token: &str| {
@@ -89,12 +120,12 @@ async fn an_operator_signs_in_drains_a_relay_and_takes_it_back() {
     until(&mut page, "a wrong token is refused", refused).await;
     sign_in(&mut page, &token).await;
 
-    click(&mut page, "#tab-nodes").await;
-    let has_load = "/\\d %.*\\d Mbit/.test(document.querySelector('#panel-nodes tr:has([data-select=\"node/hk-relay-1\"])')?.textContent)";
+    click(&mut page, "#section-network").await;
+    let has_load = "/\\d %.*\\d Mbit/.test(document.querySelector('#live tr:has([data-select=\"node/hk-relay-1\"])')?.textContent)";
     until(&mut page, "a relay's CPU and bitrate", has_load).await;
-    let top = "document.querySelector('#panel-nodes table').getBoundingClientRect().top";
+    let top = "document.querySelector('#live table').getBoundingClientRect().top";
     assert!(page.eval(top).await.as_f64().expect("pixels") < 200.0);
-    click(&mut page, "#panel-nodes [data-select='node/hk-relay-1']").await;
+    click(&mut page, "#live [data-select='node/hk-relay-1']").await;
     click(&mut page, "#details [data-do=drain]").await;
     let preview = "document.querySelectorAll('dialog[open] .preview li').length > 0";
     until(&mut page, "what moves is shown before it is asked", preview).await;
@@ -112,18 +143,21 @@ async fn an_operator_signs_in_drains_a_relay_and_takes_it_back() {
     page.eval(&confirm("<b id=injected>new kernel</b>")).await;
     let drained = "/drain/.test(document.querySelector('#details .state')?.textContent)";
     until(&mut page, "the relay drains", drained).await;
+    let warned =
+        "document.getElementById('done').textContent.includes('no other relay can replace')";
+    until(&mut page, "the preview's warning stays", warned).await;
     let overrides = backbone.api("/api/v1/overrides").await;
     assert_eq!(overrides[0]["target"], "node hk-relay-1");
     assert_eq!(overrides[0]["reason"], "<b id=injected>new kernel</b>");
 
-    click(&mut page, "#tab-changes").await;
-    let shown = "document.getElementById('panel-changes').textContent.includes('<b id=injected>')";
+    click(&mut page, "#tab-overrides").await;
+    let shown = "document.getElementById('live').textContent.includes('<b id=injected>')";
     until(&mut page, "the reason is shown", shown).await;
     assert_eq!(
         page.eval("document.getElementById('injected')").await,
         Value::Null
     );
-    click(&mut page, "#panel-changes [data-back]").await;
+    click(&mut page, "#live [data-back]").await;
     until(
         &mut page,
         "the form is open",
@@ -156,9 +190,8 @@ async fn a_drain_that_stops_a_class_needs_the_box_that_forces_it() {
     .await;
     let (url, token) = address(&backbone);
     let mut page = Page::open(&format!("{url}#token={token}")).await;
-    // The script gives the tabs their texts, and they do nothing before that.
-    click(&mut page, "#tab-nodes:not(:empty)").await;
-    click(&mut page, "#panel-nodes [data-select='node/hk-relay-1']").await;
+    open(&mut page, "nodes").await;
+    click(&mut page, "#live [data-select='node/hk-relay-1']").await;
     click(&mut page, "#details [data-do=drain]").await;
     let shows = |part: &str| {
         format!(

@@ -3,17 +3,18 @@
 use longspan_tests::{eventually, postgres::Postgres};
 use serde_json::json;
 
-use super::dashboard::{address, click, until};
+use super::dashboard::{address, click, open, until};
 use crate::{
     clients::chromium::Page,
     kit::backbone::Backbone,
     system::tenants::{Api, School, Socket, claims},
 };
 
+const CLASS: &str = "#paged [href^='#/class?']";
 const NAME: &str = "<b id=injected>王芳</b>";
 
-async fn shows(page: &mut Page, panel: &str, text: &str) {
-    let shown = format!("document.getElementById('panel-{panel}').textContent.includes({text:?})");
+async fn shows(page: &mut Page, text: &str) {
+    let shown = format!("document.getElementById('lists').innerText.includes({text:?})");
     until(page, text, &shown).await;
 }
 
@@ -60,23 +61,22 @@ async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
         "!!document.querySelector('#map .node')",
     )
     .await;
-    click(&mut page, "#tab-tenants").await;
-    click(&mut page, "#panel-tenants [data-page=next]").await;
-    shows(&mut page, "tenants", "Page 2").await;
-    click(&mut page, "[data-list=classes][data-tenant=north]").await;
-    shows(&mut page, "classes", "north/math").await;
-    click(&mut page, "[data-class]").await;
-    shows(&mut page, "classes", NAME).await;
-    shows(&mut page, "classes", &recording).await;
+    click(&mut page, "#section-tenants").await;
+    click(&mut page, "#paged [data-page=next]").await;
+    click(&mut page, "#paged [href='#/classes?tenant=north']").await;
+    shows(&mut page, "north/math").await;
+    click(&mut page, CLASS).await;
+    shows(&mut page, NAME).await;
+    shows(&mut page, &recording).await;
     assert_eq!(
         page.eval("!!document.getElementById('injected')").await,
         false
     );
-    click(&mut page, "#panel-classes [data-page=back]").await;
+    page.eval("history.back()").await;
     until(
         &mut page,
         "the list",
-        "!!document.querySelector('[data-class]')",
+        &format!("!!document.querySelector({CLASS:?})"),
     )
     .await;
 
@@ -95,32 +95,59 @@ async fn a_tenant_leads_to_its_classes_attendance_recordings_and_usage() {
     assert_eq!(page.eval(&requests("classes")).await, 0);
 
     filter(&mut page, "room", "art").await;
-    shows(&mut page, "classes", "No results").await;
+    shows(&mut page, "No results").await;
     filter(&mut page, "room", "no name").await;
-    shows(&mut page, "classes", "Request failed").await;
-    filter(&mut page, "room", "math").await;
-    click(&mut page, "#tab-recordings").await;
-    shows(&mut page, "recordings", &recording).await;
+    shows(&mut page, "Request failed").await;
+    open(&mut page, "classes?search=王芳").await;
+    shows(&mut page, "north/math").await;
+    filter(&mut page, "search", "李").await;
+    shows(&mut page, "No results").await;
+    open(&mut page, "recordings?tenant=north&room=math").await;
+    shows(&mut page, &recording).await;
     eventually("the room's usage", async || {
         school.api.get("/usage?by=room").await["rows"][0]["room"] == "math"
     })
     .await;
-    click(&mut page, "#tab-usage").await;
-    shows(&mut page, "usage", "north/math").await;
-    filter(&mut page, "room", "").await;
-    filter(&mut page, "tenant", "").await;
-    click(&mut page, "#tab-audit").await;
-    click(&mut page, "#panel-audit [data-page=next]").await;
-    shows(&mut page, "audit", "academy-0:").await;
+    open(&mut page, "usage?by=room").await;
+    shows(&mut page, "north/math").await;
+    open(&mut page, "audit").await;
+    click(&mut page, "#paged [data-page=next]").await;
+    shows(&mut page, "academy-0:").await;
+
+    let token = admin
+        .post(
+            "/api-tokens",
+            json!({"name": "staff", "role": "app", "tenant": "north"}),
+        )
+        .await;
+    let mut staff = Page::open(&format!(
+        "{url}#token={}",
+        token["token"].as_str().expect("a token")
+    ))
+    .await;
+    shows(&mut staff, "north/math").await;
+    let offered = "[...document.querySelectorAll('#sections a, [data-select], [data-do]')].map((it) => it.id)";
+    assert_eq!(
+        staff.eval(offered).await,
+        json!(["section-classes", "section-tenants"])
+    );
+    click(&mut staff, "#live [href^='#/why']").await;
+    until(
+        &mut staff,
+        "its diagnosis",
+        "!!document.getElementById('why-summary')",
+    )
+    .await;
+    drop(staff);
 
     postgres.kill();
-    click(&mut page, "#tab-classes").await;
-    shows(&mut page, "classes", "This list is unavailable").await;
+    open(&mut page, "classes").await;
+    shows(&mut page, "This list is unavailable").await;
     postgres.restart().await;
     eventually("the database is back", async || {
         admin.get("/database").await["state"] == "connected"
     })
     .await;
-    click(&mut page, "#panel-classes [data-page=retry]").await;
-    shows(&mut page, "classes", "north/math").await;
+    click(&mut page, "#paged [data-page=retry]").await;
+    shows(&mut page, "north/math").await;
 }

@@ -107,10 +107,7 @@ async fn recordings_and_slides_outlast_a_retired_region_and_two_lost_disks() {
     let other = regions.iter().find(|it| !first.contains(it)).unwrap();
     disks.assert_plays(other, &file).await;
 
-    run(
-        &disks.backbone,
-        "node drain hk-edge-1 --retire --reason test",
-    );
+    run(&disks.backbone, "node retire hk-edge-1 --reason test");
     let shown = run(
         &disks.backbone,
         &format!("recording show {}", disks.recording),
@@ -120,10 +117,6 @@ async fn recordings_and_slides_outlast_a_retired_region_and_two_lost_disks() {
         .filter(|edge| **edge != "hk-edge-1")
         .count();
     assert_eq!(others, 2, "{shown}");
-    eventually("its disk is empty", async || {
-        !disks.of("hk").join("default").exists()
-    })
-    .await;
     regions.remove(0);
     while regions.len() > 1 {
         let lost = disks.await_copies(&regions).await[0];

@@ -1,8 +1,11 @@
 //! The list of problems and the report, through real faults.
 
-use std::time::Duration;
+use std::sync::Arc;
 
+use axum::{Json, Router, routing::post};
 use longspan_tests::{eventually, http};
+use parking_lot::Mutex;
+use tokio::net::TcpListener;
 
 use super::{why::Lesson, *};
 
@@ -18,10 +21,30 @@ async fn listed(backbone: &Backbone, object: &str, accepts: impl Fn(&Value) -> b
     .await
 }
 
+/// Sets the problem webhook. Returns what it receives.
+async fn webhook(backbone: &Backbone) -> Arc<Mutex<Vec<Value>>> {
+    let (notices, listener) = (
+        Arc::<Mutex<Vec<Value>>>::default(),
+        TcpListener::bind("127.0.0.1:0").await.unwrap(),
+    );
+    let url = format!("http://{}/secret", listener.local_addr().unwrap());
+    let received = notices.clone();
+    let take = async move |Json(notice): Json<Value>| received.lock().push(notice);
+    tokio::spawn(axum::serve(listener, Router::new().route("/secret", post(take))).into_future());
+    assert!(
+        backbone
+            .run_ok(&["problem-webhook", "set", &url])
+            .contains("whsec_")
+    );
+    assert!(!backbone.run_line("problem-webhook show").contains("secret"));
+    notices
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_problem_names_its_classes_and_outlasts_the_leader() {
     let lesson = Lesson::begin(Backbone::start(&["--no-sample", "--regions", "hk,sg"])).await;
     let backbone = &lesson.backbone;
+    let notices = webhook(backbone).await;
     backbone.run_line("lab link degrade --rate 0.15 hk sg");
     let is_critical = |it: &Value| it["severity"] == "critical";
     let narrow = listed(backbone, "link hk ↔ sg", is_critical).await;
@@ -60,8 +83,20 @@ async fn a_problem_names_its_classes_and_outlasts_the_leader() {
         "{dead}"
     );
 
-    // A problem is stored after 15 s.
-    tokio::time::sleep(Duration::from_secs(25)).await;
+    // That is announced 30 s after the end, and a problem is stored after 15 s.
+    let is_announced = |kind: &str, problem: &Value| {
+        let is_it = |it: &Value| {
+            it["type"] == kind
+                && it["data"]["id"] == problem["id"]
+                && it["data"]["rooms"] == problem["rooms"]
+        };
+        notices.lock().iter().any(is_it)
+    };
+    eventually("the end of the first problem", async || {
+        is_announced("problem.ended", &narrow)
+    })
+    .await;
+    assert!(is_announced("problem.began", &dead) || is_announced("problem.worsened", &dead));
     backbone.run_line("lab node restart controller-1");
     listed(backbone, "node sg-edge-1", |it| {
         it["id"] == dead["id"] && it["classes"] == 1

@@ -264,21 +264,19 @@ impl ClaimsMut<'_> {
         }
     }
 
-    /// The store is back: repeats claims under way. Their earlier commits may have happened.
-    pub fn resume(&mut self) -> Vec<Unleased> {
-        let mut unleased = Vec::new();
-        let names: Vec<StreamName> = self.claims.queues.keys().cloned().collect();
-        for name in names {
-            let queue = self.claims.queues.get(&name);
-            let (room, stream) = name;
-            if let Some(Step::Committing(grant, _)) = queue.map(|queue| &queue.step) {
-                let generation = grant.resource.generation;
+    /// The store is back: refuses the claims that have waited for it. Their publishers may have left meanwhile, and edges
+    /// repeat the claims of those who have not. Their earlier commits may have happened.
+    pub fn refuse_interrupted(&mut self) {
+        self.claims.waiting = 0;
+        for ((room, stream), queue) in std::mem::take(&mut self.claims.queues) {
+            if let Step::Committing(grant, _) = queue.step {
                 self.claims
-                    .mark_uncertain(room.clone(), stream.clone(), generation);
+                    .mark_uncertain(room, stream, grant.resource.generation);
             }
-            unleased.extend(self.next_claim((room, stream)));
+            for (id, _) in queue.claims {
+                self.cx.output(Output::AnswerClaim(id, Err(interrupted())));
+            }
         }
-        unleased
     }
 
     /// The store has answered the call that the first claim waits for. None: there is none, or it waits for another.
@@ -313,7 +311,7 @@ impl ClaimsMut<'_> {
                 Progress::Failed(unavailable(&error))
             }
             (_, Err(error)) => Progress::Failed(unavailable(&error)),
-            _ => Progress::Failed(ClaimError::Unavailable("the claim was interrupted".into())),
+            _ => Progress::Failed(interrupted()),
         })
     }
 
@@ -365,6 +363,10 @@ impl ClaimsMut<'_> {
             _ => Ok(()),
         }
     }
+}
+
+fn interrupted() -> ClaimError {
+    ClaimError::Unavailable("the claim was interrupted".into())
 }
 
 fn unavailable(error: &Error) -> ClaimError {

@@ -5,6 +5,7 @@
 pub(super) mod computation;
 mod directory;
 mod groups;
+mod moved_classes;
 mod rooms;
 mod sealed;
 mod snapshots;

@@ -95,7 +95,7 @@ impl DeliveryMut<'_> {
         let routed = self.router.finish(computation.search);
         let took = self.cx.now.time.saturating_since(computation.began.time);
         self.delivery.next_computation = self.cx.now.time + took.min(MAX_REST);
-        for switch in routed.switches {
+        for switch in self.with_classes(routed.switches) {
             self.cx.event(Event::RouteSwitched(switch));
         }
         let unchanged = computation.tables.iter().filter(|it| it.1.is_none());

@@ -81,7 +81,7 @@ impl State {
             self.cx.output(Output::AnswerClaim(id, answer));
         } else {
             let unleased = claims.claim(id, claim);
-            self.create_leases(unleased);
+            self.create_lease(unleased);
         }
     }
 
@@ -104,11 +104,11 @@ impl State {
             }
             Progress::Failed(why) => self.claims_mut().answer(name, Err(why)),
         };
-        self.create_leases(unleased);
+        self.create_lease(unleased);
     }
 
-    pub(crate) fn create_leases(&mut self, edges: impl IntoIterator<Item = Unleased>) {
-        for Unleased(edge) in edges {
+    fn create_lease(&mut self, edge: Option<Unleased>) {
+        if let Some(Unleased(edge)) = edge {
             self.sync(&edge);
         }
     }
@@ -227,7 +227,7 @@ impl State {
             _ => {}
         }
         let unleased = self.claims_mut().next_claim((name, stream));
-        self.create_leases(unleased);
+        self.create_lease(unleased);
     }
 
     pub(crate) fn release(

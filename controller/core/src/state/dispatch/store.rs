@@ -73,8 +73,7 @@ impl State {
         for id in self.nodes.mark_all_dirty() {
             self.sync(&id);
         }
-        let unleased = self.claims_mut().resume();
-        self.create_leases(unleased);
+        self.claims_mut().refuse_interrupted();
         self.place_rooms();
         self.membership_changed();
         // Most likely the last leader has sent the same.

@@ -314,22 +314,10 @@ impl Nodes {
     /// The path of a track from its origin to an edge by the tables: the reverse of what the edge's own
     /// [`Routes::ways`](longspan_topology::routes::Routes::ways) gives.
     pub fn path(&self, router: &Router, class: u8, edge: &NodeId, origin: &NodeId) -> Vec<NodeId> {
-        self.path_by(router, router, class, edge, origin)
-    }
-
-    /// The same by the tables of another router.
-    pub fn path_by(
-        &self,
-        router: &Router,
-        tables: &Router,
-        class: u8,
-        edge: &NodeId,
-        origin: &NodeId,
-    ) -> Vec<NodeId> {
         if edge == origin {
             return vec![edge.clone()];
         }
-        let Some(nodes) = tables.path(class, edge, origin, &self.attached(router, origin)) else {
+        let Some(nodes) = router.path(class, edge, origin, &self.attached(router, origin)) else {
             return Vec::new();
         };
         let mut path: Vec<NodeId> = nodes.into_iter().rev().collect();

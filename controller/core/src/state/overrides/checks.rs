@@ -7,7 +7,7 @@ use super::Overrides;
 use crate::state::{
     OverrideAction, OverrideRequest, RequestError,
     context::Context,
-    key::Target,
+    key::{Scope, Target},
     nodes::{Node, Nodes},
     resource::{self, OverrideKind},
     store::Store,
@@ -162,20 +162,20 @@ fn check_target(
             }
         }
         Target::Pin(from, to) => {
-            node(from)?;
-            if !node(to)?.is_relay() {
-                return Err(RequestError::Refused(format!(
-                    "{to} is an edge, and paths end at relays; pin the path to a relay that it is attached \
-                     to"
-                )));
-            }
-            let OverrideKind::Pin { nodes } = kind else {
+            let OverrideKind::Pin { nodes: path } = kind else {
                 return Ok(());
             };
-            for id in nodes {
-                node(id)?;
+            for scope in [from].into_iter().chain(path) {
+                nodes.check_scope(scope)?;
             }
-            let possible = router.check_pin(from, nodes);
+            if let Scope::Node(to) = to
+                && !node(to)?.is_relay()
+            {
+                return Err(RequestError::Refused(format!(
+                    "{to} is an edge, and paths end at relays; pin the path to its region"
+                )));
+            }
+            let possible = router.check_pin(from, path);
             possible.map_err(|why| RequestError::Refused(why.to_string()))
         }
     }

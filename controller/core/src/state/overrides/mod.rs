@@ -82,20 +82,23 @@ impl Overrides {
         self.in_force.get_key_value(&Target::Region(region))
     }
 
+    /// Each override with each node and region that it names.
+    pub fn named(&self) -> impl Iterator<Item = (&Target, Scope)> {
+        self.in_force.iter().flat_map(|(target, set)| {
+            let mut scopes = target.scopes();
+            if let OverrideKind::Pin { nodes } = &set.kind {
+                scopes.extend_from_slice(nodes);
+            }
+            scopes.into_iter().map(move |scope| (target, scope))
+        })
+    }
+
     /// The regions that overrides name.
-    pub fn named_regions(&self) -> impl Iterator<Item = &Region> {
-        let named = self
-            .in_force
-            .keys()
-            .flat_map(|target| match (target, target.link()) {
-                (Target::Region(region), _) => [Some(region), None],
-                (_, Some(link)) => [&link.from, &link.to].map(|end| match end {
-                    Scope::Region(region) => Some(region),
-                    Scope::Node(_) => None,
-                }),
-                _ => [None, None],
-            });
-        named.flatten()
+    pub fn named_regions(&self) -> impl Iterator<Item = Region> {
+        self.named().filter_map(|(_, scope)| match scope {
+            Scope::Region(region) => Some(region),
+            Scope::Node(_) => None,
+        })
     }
 
     fn members<'a>(&'a self, scope: &'a Scope) -> Vec<&'a NodeId> {
@@ -182,13 +185,6 @@ impl Overrides {
                 }
                 (Target::Pin(from, to), OverrideKind::Pin { nodes }) => {
                     all.pins.insert((from.clone(), to.clone()), nodes.clone());
-                    // A relay has one upstream for each track, and would otherwise keep the one of its own path.
-                    for (at, relay) in nodes.iter().enumerate().filter(|(_, it)| *it != to) {
-                        let rest = || nodes[at + 1..].to_vec();
-                        all.pins
-                            .entry((relay.clone(), to.clone()))
-                            .or_insert_with(rest);
-                    }
                 }
                 _ => {}
             }

@@ -7,9 +7,11 @@ use longspan_proto::{
     ids::{NodeId, RoomName},
     wire::Role,
 };
-use longspan_routing::Router;
 
-use super::policies::{new_policy, plan_default_policy, stream_class};
+use super::{
+    path_changes::Forecast,
+    policies::{new_policy, plan_default_policy, stream_class},
+};
 use crate::state::{
     DefaultPolicyRequest, MembershipAction, MembershipRequest, OverrideRequest, PolicyRequest,
     RequestError, State,
@@ -159,11 +161,11 @@ pub(crate) fn drain_impact(state: &State, target: &Target) -> Option<Impact> {
     )
 }
 
-/// The classes with a stream for which this router has no path.
+/// The classes with a stream that would have no path.
 pub(super) fn routing_impact(
     state: &State,
     request: &OverrideRequest,
-    router: &Router,
+    forecast: &Forecast,
 ) -> Option<Impact> {
     let nodes = &state.nodes;
     let stopped = state.rooms.iter().filter(|(name, room)| {
@@ -173,9 +175,7 @@ pub(super) fn routing_impact(
                 &stream.resource.origin,
             );
             room.edges.keys().any(|edge| {
-                nodes
-                    .path_by(&state.router, router, class, edge, origin)
-                    .is_empty()
+                forecast.path(state, class, edge, origin).is_empty()
                     && !nodes.path(&state.router, class, edge, origin).is_empty()
             })
         })

@@ -1,18 +1,19 @@
 //! An operator's request for an override: its plan, and what it would change.
 
 use longspan_api::{Impact, OverridePreview, PathChange, StreamChanges};
-use longspan_routing::{HOLD, Router};
+use longspan_proto::version::CURRENT;
+use longspan_routing::Router;
 
 use super::{
     edge_drain::drained_edges_warning,
     impact::{drain_impact, routing_impact},
     jobs::published_rooms,
-    path_changes::{path_change, stream_changes},
+    path_changes::{Forecast, path_change, stream_changes},
     relay_drain::region_drain_warning,
 };
 use crate::state::{
-    Event, Now, OverrideAction, OverrideRequest, RequestError, State,
-    key::{Key, Target},
+    Event, OverrideAction, OverrideRequest, RequestError, State,
+    key::{Key, Scope, Target},
     plan::{Edit, Plan},
     resource::{Override, OverrideKind},
 };
@@ -29,6 +30,12 @@ pub fn plan_override(
     else {
         return Ok(None);
     };
+    if let OverrideAction::Set(OverrideKind::Pin { nodes }) = &request.action
+        && (request.target.scopes().iter().chain(nodes)).any(|it| matches!(it, Scope::Region(_)))
+    {
+        let allowed = super::backbone_version(state).require(CURRENT, "a pin of regions");
+        allowed.map_err(|why| RequestError::Refused(why.to_string()))?;
+    }
     let stored = |target| store.decoded::<Override>(&Key::Override(target));
     let event = match &new {
         Some(new) => Event::OverrideSet {
@@ -90,22 +97,13 @@ pub fn preview_override(
                 .extend(drained_edges_warning(state, region));
         }
     }
-    let mut router = state.router.clone();
-    // Paths that moved a moment ago are held; they would follow a little later.
-    let then = Now {
-        time: cx.now.time + HOLD,
-        unix_ms: cx.now.unix_ms,
-    };
-    let overrides = state
-        .overrides
-        .with(request.targets(), set, state.nodes.node_regions());
-    router.set_overrides(then.time, overrides);
-    router.recompute(then, &state.delivery.routing_nodes(&state.nodes));
-    preview.paths = path_changes(&state.router, &router);
-    preview.streams = stream_changes(state, &router);
+    let overrides = (state.overrides).with(request.targets(), set, state.nodes.node_regions());
+    let forecast = Forecast::new(state, overrides);
+    preview.paths = path_changes(&state.router, &forecast.router);
+    preview.streams = stream_changes(state, &forecast);
     preview.impact = match request.action {
         OverrideAction::Set(OverrideKind::Drain { .. }) => drain_impact(state, &request.target),
-        _ => routing_impact(state, request, &router),
+        _ => routing_impact(state, request, &forecast),
     };
     Ok(preview)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use longspan_api::{GroupState, ListedOverride};
+use longspan_api::{GroupState, Link, ListedOverride};
 use longspan_proto::ids::{NodeId, RoomName};
 
 use super::{view_groups, view_links, view_members, view_store_loss};
@@ -65,17 +65,38 @@ pub fn view_facts(state: &State) -> Facts {
             stream.viewers = stream.viewers.min(people.max(1) as u32);
         }
     }
+    let links = view_links(state);
     Facts {
         now_ms,
         // The two clocks are read at slightly different times.
         elected_ms: is_new.then_some(elected_ms.saturating_sub(1_000)),
         nodes,
-        links: view_links(state),
+        detours: detours(state, &links),
+        links,
         groups: groups.collect(),
         overrides: view_overrides(state),
         lost_classes: lost_classes(state),
         store_loss: view_store_loss(state),
     }
+}
+
+fn detours(state: &State, links: &[Link]) -> Vec<Vec<NodeId>> {
+    let is_relay = |id| {
+        state
+            .nodes
+            .get(id)
+            .is_some_and(|it| it.is_relay() && it.conn.is_some())
+    };
+    let cuts = links
+        .iter()
+        .map(|it| &it.link)
+        .filter(|it| !it.up && it.neighbours && is_relay(&it.from) && is_relay(&it.to));
+    let paths = cuts.filter_map(|it| {
+        state
+            .router
+            .followed_path(0, std::slice::from_ref(&it.to), &it.from, &[])
+    });
+    paths.map(|path| path.into_iter().rev().collect()).collect()
 }
 
 /// The users of an edge are known while its lease lasts. After that, only the rooms of one that is cut off are.

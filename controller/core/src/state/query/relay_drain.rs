@@ -11,7 +11,7 @@ use super::{
     groups::group_memberships,
     impact::drain_impact,
     nodes::edges_at,
-    path_changes::{path_change, stream_changes},
+    path_changes::{Forecast, path_change, stream_changes},
 };
 use crate::{
     placement::{self, Loads, MEMBERS, MemberState, Requirements},
@@ -91,13 +91,9 @@ pub fn view_drain(state: &State, relay: &NodeId) -> Result<RelayDrainPlan, Reque
         let why = format!("{relay} is an edge: no path crosses it");
         return Err(RequestError::Refused(why));
     }
-    let mut router = state.router.clone();
-    let mut overrides = router.overrides().clone();
-    overrides
-        .nodes
-        .insert(relay.clone(), NodeOverride::Draining);
-    router.set_overrides(state.cx.now.time, overrides);
-    router.recompute(state.cx.now, &state.delivery.routing_nodes(nodes));
+    let mut overrides = state.router.overrides().clone();
+    (overrides.nodes).insert(relay.clone(), NodeOverride::Draining);
+    let forecast = Forecast::new(state, overrides);
     let mut plan = RelayDrainPlan {
         impact: drain_impact(state, &Target::Node(relay.clone())),
         node: relay.to_string(),
@@ -107,14 +103,14 @@ pub fn view_drain(state: &State, relay: &NodeId) -> Result<RelayDrainPlan, Reque
         edges: edges_at(state, relay).cloned().collect(),
         groups: group_memberships(state).remove(relay).unwrap_or_default(),
         warnings: drain_warnings(state, relay),
-        streams: stream_changes(state, &router),
+        streams: stream_changes(state, &forecast),
     };
     for (from, table) in state.router.tables() {
         for (to, paths) in &table.paths {
             let Some(before) = paths.first().filter(|path| crosses(path, relay)) else {
                 continue;
             };
-            let then = router.table_to(from, std::slice::from_ref(to));
+            let then = forecast.router.table_to(from, std::slice::from_ref(to));
             let after = then.as_ref().and_then(|it| it.paths.get(to)?.first());
             let after = after.filter(|after| !crosses(after, relay));
             let list = match after {

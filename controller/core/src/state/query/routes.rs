@@ -90,23 +90,29 @@ pub fn overrides(state: &State) -> impl Iterator<Item = (&Target, &resource::Ove
     state.overrides.iter()
 }
 
-/// The same for single nodes and links.
+/// Those that name a node or a region.
+pub fn overrides_naming(state: &State, scope: &Scope) -> BTreeSet<Target> {
+    let named = state.overrides.named().filter(|(_, it)| it == scope);
+    named.map(|(target, _)| target.clone()).collect()
+}
+
+/// All overrides, as the router takes them.
 pub fn router_overrides(state: &State) -> RouterOverrides {
     state.overrides.for_router()
 }
 
 /// Whether the request names known nodes, but would fail for a link that their next reports may contain.
 pub fn lacks_link(state: &State, request: &OverrideRequest) -> bool {
+    let is_known = |end: &Scope| state.nodes.check_scope(end).is_ok();
     match (&request.target, &request.action) {
         (Target::Pin(from, _), OverrideAction::Set(OverrideKind::Pin { nodes })) => {
-            nodes.iter().chain([from]).all(|id| state.nodes.knows(id))
+            nodes.iter().chain([from]).all(is_known)
                 && matches!(
                     state.router.check_pin(from, nodes),
                     Err(PinRefused::NoLink { .. })
                 )
         }
         (_, OverrideAction::Set(_)) => {
-            let is_known = |end: &Scope| state.nodes.check_scope(end).is_ok();
             (request.targets().iter().filter_map(Target::link)).any(|link| {
                 is_known(&link.from)
                     && is_known(&link.to)
@@ -117,14 +123,14 @@ pub fn lacks_link(state: &State, request: &OverrideRequest) -> bool {
     }
 }
 
-/// What an operator means by one end of a link: the node of that name, or else the region.
+/// What an operator means by one end of a link or a part of a path: the node of that name, or else the region.
 pub fn resolve(state: &State, scope: Scope) -> Scope {
     let regions = state.nodes.node_regions();
     match &scope {
         Scope::Node(id) if !regions.contains_key(id) => {
-            let mut known = regions.values().chain(state.overrides.named_regions());
+            let mut known = regions.into_values().chain(state.overrides.named_regions());
             let region = known.find(|region| region.as_str() == id.as_str());
-            region.cloned().map_or(scope, Scope::Region)
+            region.map_or(scope, Scope::Region)
         }
         _ => scope,
     }

@@ -163,8 +163,8 @@ fn impossible_overrides_are_refused_with_the_reason() {
         "link from bj-relay-1 to sg-relay-1 over leased not found",
     );
     let pin = |nodes: &[&str]| {
-        let nodes: Vec<NodeId> = nodes.iter().map(|id| node(id)).collect();
-        let ends = Target::Pin(node("bj-relay-1"), nodes.last().unwrap().clone());
+        let nodes: Vec<longspan_api::Scope> = nodes.iter().map(|id| node(id).into()).collect();
+        let ends = Target::Pin(node("bj-relay-1").into(), nodes.last().unwrap().clone());
         (ends, OverrideAction::Set(OverrideKind::Pin { nodes }))
     };
     let (ends, action) = pin(&["hk-relay-1", "hk-relay-1", "sg-relay-1"]);
@@ -172,7 +172,7 @@ fn impossible_overrides_are_refused_with_the_reason() {
     let (ends, action) = pin(&["hk-edge-1"]);
     refused(ends, action, "is an edge");
     let (ends, action) = pin(&["xx-relay-1", "sg-relay-1"]);
-    refused(ends, action, "node xx-relay-1 not found");
+    refused(ends, action, "node or region xx-relay-1 not found");
 
     // A path over a broken link cannot be pinned.
     world.receive(hk, NodeMessage::Links(vec![report("sg-relay-1", 20)]));

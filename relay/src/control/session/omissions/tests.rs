@@ -27,10 +27,8 @@ struct Node {
 
 impl Node {
     fn new(linked: &'static str) -> Node {
-        let mut omissions = Omissions::default();
-        omissions.handle_session(Time::ZERO);
         Node {
-            omissions,
+            omissions: Omissions::default(),
             held: Directory::from_control(directory("abroad far me near")),
             linked,
             now: Time::ZERO,
