@@ -14,7 +14,9 @@ use longspan_proto::ids::NodeId;
 
 use crate::{Layout, Rng, Setup, Tables, World};
 
-/// Links are measured and tracks have moved within this time.
+/// Tracks have moved within this time. Later moves follow new measurements.
+const MOVING: Duration = Duration::from_secs(5);
+/// Links are measured and edges have attached within this time.
 const SETTLING: Duration = Duration::from_secs(25);
 const REGIONS: usize = 5;
 
@@ -29,6 +31,18 @@ pub struct Trial {
     pub paths: Vec<Paths>,
 }
 
+impl Trial {
+    /// The relay, if it is about a drain, and whether that begins.
+    pub fn drained(&self) -> Option<(&NodeId, bool)> {
+        match &self.request.target {
+            Target::Node(relay) if self.kind == KINDS - 1 => {
+                Some((relay, matches!(self.request.action, Set(_))))
+            }
+            _ => None,
+        }
+    }
+}
+
 /// The paths of one stream to one edge.
 #[derive(Debug)]
 pub struct Paths {
@@ -38,6 +52,8 @@ pub struct Paths {
     pub foreseen: Option<Vec<NodeId>>,
     /// After the request.
     pub taken: Vec<NodeId>,
+    /// One of its edges has changed its relays, by measurements that the dry run could not have.
+    pub is_reattached: bool,
 }
 
 /// Runs a class from each edge to all others, and sets and removes one override after another on a random path.
@@ -151,9 +167,22 @@ fn apply(world: &mut World, kind: usize, target: Target, action: OverrideAction)
     };
     let foreseen = foreseen.map_or(Vec::new(), |it| it.streams);
     let before = Vec::from_iter(world.viewers.iter().map(|it| it.seen.path.clone()));
+    let relays = |world: &World| {
+        let edges = world.layout.relays..world.layout.nodes.len();
+        Vec::from_iter(edges.map(|edge| world.attached(edge)))
+    };
+    let attached = relays(world);
     world.ask_for_override(&request);
+    world.run(MOVING);
+    let taken = Vec::from_iter(world.viewers.iter().map(|it| it.seen.path.clone()));
     world.run(SETTLING);
-    let paths = world.viewers.iter().zip(before).map(|(viewer, before)| {
+    let now_attached = relays(world);
+    let is_reattached = |edge: &NodeId| {
+        let at = world.layout.index(edge) - world.layout.relays;
+        attached[at] != now_attached[at]
+    };
+    let paths = world.viewers.iter().zip(before).zip(taken);
+    let paths = paths.map(|((viewer, before), taken)| {
         let (stream, edge) = (
             &world.streams[viewer.stream].name,
             world.layout.name(viewer.node),
@@ -162,9 +191,10 @@ fn apply(world: &mut World, kind: usize, target: Target, action: OverrideAction)
             .iter()
             .find(|it| it.stream == *stream && it.edge == *edge);
         Paths {
+            is_reattached: is_reattached(&before[0]) || is_reattached(edge),
             before,
             foreseen: change.map(|it| it.after.clone()),
-            taken: viewer.seen.path.clone(),
+            taken,
         }
     });
     Trial {

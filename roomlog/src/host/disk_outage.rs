@@ -5,7 +5,7 @@ use metrics::gauge;
 
 use super::{super::disk::DiskError, Host, stored_groups::StoredGroup};
 
-/// Of the node's warning, by which the leader lists the failure as a problem.
+/// Of the node's warning, which is logged once, and which the leader lists as a problem.
 const SUBJECT: &str = "room log";
 
 impl Host {
@@ -13,16 +13,13 @@ impl Host {
     pub(super) fn disk_failed(&mut self, error: &DiskError) {
         let path = self.handle.path().display();
         let why = format!("cannot write the room log {path}: {error}");
-        // Logged once: most attempts to reopen the file fail in the same way.
-        if self.handle.failure().is_none() {
-            tracing::error!("{why}; its replicas are halted until it is writable");
-        }
         for replica in self.replicas.values_mut() {
             replica.halt(format!("cannot write to disk: {error}"));
         }
         self.disk_retry.failed(self.now());
         gauge!("longspan_log_disk_up").set(0.0);
-        self.node.set_warning(SUBJECT, Some(why.clone()));
+        let warning = format!("{why}; its replicas are halted until it is writable");
+        self.node.set_warning(SUBJECT, Some(warning));
         self.handle.set_disk_error(Some(why));
         self.publish_status();
     }

@@ -12,10 +12,18 @@ fn each_override_moves_the_streams_of_its_preview() {
                 before,
                 foreseen,
                 taken,
+                is_reattached,
             } in &trial.paths
             {
                 moved[trial.kind] += usize::from(taken != before);
-                if taken != foreseen.as_ref().unwrap_or(before) {
+                let foreseen = foreseen.as_ref().unwrap_or(before);
+                // Which relay an edge takes instead is an estimate; that the stream leaves the drained one is not.
+                let is_right = match trial.drained().filter(|_| *is_reattached) {
+                    Some((relay, true)) => !taken.contains(relay) && !foreseen.contains(relay),
+                    Some((_, false)) => !taken.is_empty() && !foreseen.is_empty(),
+                    None => taken == foreseen,
+                };
+                if !is_right {
                     let request = &trial.request;
                     wrong.push(format!(
                         "seed {seed} kind {}, {:?} of {}: {paths:?}",

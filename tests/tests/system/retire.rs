@@ -17,9 +17,8 @@ async fn a_class_takes_a_pin_of_regions_and_leaves_it_when_one_is_retired() {
         backbone.region("cn-shanghai").http
     );
     let _student = Viewer::once_live(&flv).await.record();
-    let crosses_sg = async || {
-        (backbone.path("cn-shanghai", "math", "teacher").await).contains(&"sg-relay-1".to_owned())
-    };
+    let crosses_sg =
+        async || (backbone.path("cn-shanghai", "math", "teacher").await).contains(&"sg".to_owned());
 
     let pin = "route pin cn-shanghai hk --via sg";
     eventually("the preview has the stream", async || {

@@ -14,7 +14,7 @@ const CLASS: &str = "#paged [href^='#/class?']";
 const NAME: &str = "<b id=injected>王芳</b>";
 
 async fn shows(page: &mut Page, text: &str) {
-    let shown = format!("document.getElementById('lists').innerText.includes({text:?})");
+    let shown = format!("document.getElementById('lists')?.innerText.includes({text:?})");
     until(page, text, &shown).await;
 }
 

@@ -83,6 +83,10 @@ async fn a_problem_names_its_classes_and_outlasts_the_leader() {
         "{dead}"
     );
 
+    eventually("the links are well", async || {
+        !backbone.run(&["status"]).1.contains("link hk ↔ sg")
+    })
+    .await;
     // That is announced 30 s after the end, and a problem is stored after 15 s.
     let is_announced = |kind: &str, problem: &Value| {
         let is_it = |it: &Value| {
@@ -92,7 +96,7 @@ async fn a_problem_names_its_classes_and_outlasts_the_leader() {
         };
         notices.lock().iter().any(is_it)
     };
-    eventually("the end of the first problem", async || {
+    eventually("the notice of its end", async || {
         is_announced("problem.ended", &narrow)
     })
     .await;
