@@ -14,7 +14,7 @@ use longspan_proto::ids::NodeId;
 
 use crate::{Layout, Rng, Setup, Tables, World};
 
-/// Tracks have moved within this time. Later moves follow new measurements.
+/// Most tracks have moved within this time, and new measurements have not yet moved others.
 const MOVING: Duration = Duration::from_secs(5);
 /// Links are measured and edges have attached within this time.
 const SETTLING: Duration = Duration::from_secs(25);
@@ -50,7 +50,9 @@ pub struct Paths {
     pub before: Vec<NodeId>,
     /// By the dry run. None: it does not list the stream.
     pub foreseen: Option<Vec<NodeId>>,
-    /// After the request.
+    /// Soon after the request.
+    pub soon: Vec<NodeId>,
+    /// When everything has settled.
     pub taken: Vec<NodeId>,
     /// One of its edges has changed its relays, by measurements that the dry run could not have.
     pub is_reattached: bool,
@@ -174,15 +176,15 @@ fn apply(world: &mut World, kind: usize, target: Target, action: OverrideAction)
     let attached = relays(world);
     world.ask_for_override(&request);
     world.run(MOVING);
-    let taken = Vec::from_iter(world.viewers.iter().map(|it| it.seen.path.clone()));
+    let soon = Vec::from_iter(world.viewers.iter().map(|it| it.seen.path.clone()));
     world.run(SETTLING);
     let now_attached = relays(world);
     let is_reattached = |edge: &NodeId| {
         let at = world.layout.index(edge) - world.layout.relays;
         attached[at] != now_attached[at]
     };
-    let paths = world.viewers.iter().zip(before).zip(taken);
-    let paths = paths.map(|((viewer, before), taken)| {
+    let paths = world.viewers.iter().zip(before).zip(soon);
+    let paths = paths.map(|((viewer, before), soon)| {
         let (stream, edge) = (
             &world.streams[viewer.stream].name,
             world.layout.name(viewer.node),
@@ -194,7 +196,8 @@ fn apply(world: &mut World, kind: usize, target: Target, action: OverrideAction)
             is_reattached: is_reattached(&before[0]) || is_reattached(edge),
             before,
             foreseen: change.map(|it| it.after.clone()),
-            taken,
+            soon,
+            taken: viewer.seen.path.clone(),
         }
     });
     Trial {

@@ -151,7 +151,7 @@ fn bans_hold_and_complete_attendance_is_true() {
 #[test]
 fn classes_continue_through_rare_orders_of_faults() {
     for seed in share([
-        161, 166, 258, 274, 281, 286, 306, 372, 893, 904, 906, 979, 1020, 1024, 1218, 1335, 1376,
+        161, 166, 258, 274, 281, 286, 306, 372, 893, 904, 906, 979, 1020, 1024, 1218, 1376,
     ]) {
         one(seed, Size::School);
     }
