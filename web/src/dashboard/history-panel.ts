@@ -1,6 +1,6 @@
 // The form and the pages of the lists in `history.ts`. Nothing here is polled: a page is loaded when its address is opened.
 
-import { byId, h, update } from "../shared/dom";
+import { byId, h, update, type Child } from "../shared/dom";
 import type { ApiError } from "../shared/http";
 import { seesBackbone } from "./access";
 import { href, type Address } from "./address";
@@ -62,14 +62,18 @@ export class HistoryPanel {
   }
 
   draw(): void {
-    const { shown, result } = this;
-    const button = (page: string, label: string): HTMLElement => h("button", { type: "button", "data-page": page }, label);
     this.panel.setAttribute("aria-busy", String(this.request !== null));
-    if (!shown || !result) return update(this.panel, [shown && h("p", { class: "dim" }, t("loading"))]);
-    if (result instanceof Error) return update(this.panel, [h("p", { role: "alert" }, mark("bad", explain(result))), button("retry", t("retry"))]);
+    update(this.panel, this.content());
+  }
+
+  private content(): Child[] {
+    const button = (page: string, label: string): HTMLElement => h("button", { type: "button", "data-page": page }, label);
+    const { shown, result } = this;
+    if (!shown || !result) return [shown && h("p", { class: "dim" }, t("loading"))];
+    if (result instanceof Error) return [h("p", { role: "alert" }, mark("bad", explain(result))), button("retry", t("retry"))];
     const { page, parameters } = shown.address;
-    update(this.panel, [h("div", {}, ...result.draw()), h("div", { class: "actions pager" }, Boolean(parameters.after) && button("back", t("back")),
-      result.next !== null && h("a", { "data-page": "next", href: href(page, { ...parameters, after: result.next }) }, t(parameters.search ? "searchOlder" : "next")))]);
+    return [h("div", {}, ...result.draw()), h("div", { class: "actions pager" }, Boolean(parameters.after) && button("back", t("back")),
+      result.next !== null && h("a", { "data-page": "next", href: href(page, { ...parameters, after: result.next }) }, t(parameters.search ? "searchOlder" : "next")))];
   }
 
   private async load(): Promise<void> {
