@@ -207,7 +207,7 @@ mod tests {
             (json!({"kind": "throttle", "mbps": 5}), "throttle"),
         ] {
             let effect = output::decode(&effect).unwrap();
-            assert_eq!(summary(&effect, "path to c from b"), expected);
+            assert_eq!(summary(&effect, "path from c to b"), expected);
         }
     }
 }

@@ -35,7 +35,7 @@ test("every override has a request that takes it back", () => {
   assert.equal(path("link from a to b", "cordon"), "links/a/b/uncordon");
   assert.deepEqual(takeBack("cost of link from a to b over leased", "cost_added"), { path: ["links", "a", "b", "cost"], body: { net: "leased" } });
   assert.equal(path("price of link from a to b", "price"), "links/a/b/price");
-  assert.deepEqual(takeBack("path to a from b", "pin"), { path: ["routes", "unpin"], body: { from: "a", to: "b" } });
+  assert.deepEqual(takeBack("path from a to b", "pin"), { path: ["routes", "unpin"], body: { from: "a", to: "b" } });
   assert.equal(takeBack("something new", "new"), null);
 });
 

@@ -56,7 +56,7 @@ pub struct OverrideEffect {
 }
 
 impl OverrideEffect {
-    /// The path of a pin in the direction of media. Its receiver is only in the `target`, such as `path to a from b`.
+    /// The path of a pin in the direction of media. Its receiver is only in the `target`, such as `path from a to b`.
     pub fn pinned_path(&self, target: &str) -> Option<String> {
         let senders = self.nodes.as_ref()?.iter().rev().map(ToString::to_string);
         let receiver = target.split(' ').nth(2)?.to_owned();

@@ -96,7 +96,7 @@ async fn overrides_are_shown_and_audited_until_they_end() {
             "node hk-relay-1",
             "link from bj-relay-1 to hk-relay-1 over internet",
             "cost of link from bj-relay-1 to hk-relay-1",
-            "path to bj-relay-1 from hk-relay-1",
+            "path from bj-relay-1 to hk-relay-1",
         ]
     );
 

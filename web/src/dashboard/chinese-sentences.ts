@@ -113,11 +113,11 @@ export const PATTERNS: [english: string, chinese: string][] = [
   ["signs for all tenants and holds the backbone at {a}", "为所有租户签名，使骨干网停留在 {a}"], ["undelivered events: {a}", "未送达的事件：{a}"],
   ["near its limit: {a} of {b} {A}", "接近上限：{a} / {b} {A}"], ["at its limit: {a} of {b} {A}", "已达上限：{a} / {b} {A}"], ["tenant {a} holds the most", "租户 {a} 占用最多"],
   ["{a} pending; the oldest has waited since {b} for {A}", "{a} 项未完成；最早的一项自 {b} 起等待 {A}"], ["status {A}", "状态 {A}"],
-  ["pinned to {A} ({B})", "已固定为 {A}（{B}）"], ["cordoned ({A})", "已隔离（{A}）"], ["changed ({A})", "已调整（{A}）"], ["draining ({A})", "正在排空（{A}）"],
+  ["its media is pinned to {A} ({B})", "媒体流已固定为 {A}（{B}）"], ["cordoned ({A})", "已隔离（{A}）"], ["changed ({A})", "已调整（{A}）"], ["draining ({A})", "正在排空（{A}）"],
   ["drained ({A})", "已排空（{A}）"], ["revoked", "已吊销"], ["down", "中断"], ["cordoned", "已隔离"], ["draining", "正在排空"], ["overloaded", "过载"],
 
   // What it is about.
-  ["{A} (both directions)", "{A}（双向）"], ["cost of {A}", "{A} 的开销"], ["price of {A}", "{A} 的价格"], ["path to {a} from {b}", "路径 {b} → {a}"],
+  ["{A} (both directions)", "{A}（双向）"], ["cost of {A}", "{A} 的开销"], ["price of {A}", "{A} 的价格"], ["path from {a} to {b}", "路径 {b} → {a}"],
   ["link from {a} to {b} over {c}", "链路 {a} → {b}（{c}）"], ["link from {a} to {b}", "链路 {a} → {b}"], ["link within {A}", "{A} 内部的链路"], ["link {A}", "链路 {A}"],
   ["node {a}", "节点 {a}"], ["region {a}", "地区 {a}"], ["network {a}", "网络 {a}"], ["net {a}", "网络 {a}"], ["group {a} ({b})", "放置组 {a}（{b}）"], ["controller {a}", "控制器 {a}"],
   ["key {a}", "密钥 {a}"], ["webhook {a} of {b}", "{b} 的 Webhook {a}"], ["problem webhook", "问题 Webhook"], ["tenant {a}", "租户 {a}"], ["recording {a}", "录制 {a}"],

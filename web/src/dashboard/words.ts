@@ -37,7 +37,7 @@ export function takeBack(target: string, kind: Override["kind"]): { path: string
     const verb = { "cost of ": "cost", "price of ": "price", "": "uncordon" }[link[1]!]!;
     return { path: ["links", link[2]!, link[3]!, verb], body: link[4] ? { net: link[4] } : {} };
   }
-  const pin = /^path to (\S+) from (\S+)$/.exec(target);
+  const pin = /^path from (\S+) to (\S+)$/.exec(target);
   return pin && { path: ["routes", "unpin"], body: { from: pin[1], to: pin[2] } };
 }
 

@@ -245,7 +245,10 @@ pub(super) fn overrides(facts: &Facts) -> impl Iterator<Item = Finding> {
         let state = match set.effect.kind {
             OverrideKind::Cordon if listed.target.starts_with("link ") => "cordoned".to_owned(),
             OverrideKind::CostAdded | OverrideKind::CostFactor => "changed".to_owned(),
-            OverrideKind::Pin => format!("pinned to {}", set.effect.pinned_path(&listed.target)?),
+            OverrideKind::Pin => format!(
+                "its media is pinned to {}",
+                set.effect.pinned_path(&listed.target)?
+            ),
             _ => return None,
         };
         let message = format!("{state} ({}: {})", set.owner, set.reason);

@@ -407,7 +407,7 @@ fn overrides_are_notes_and_hide_no_fault() {
     evening.cut(&["hk", "cn"]);
     evening.links(&["hk", "cn"], |it| it.overrides = vec![set("cordon")]);
     evening.facts.overrides.push(ListedOverride {
-        target: "path to a from b".into(),
+        target: "path from a to b".into(),
         set: made(json!({"kind": "pin", "nodes": ["c", "b"], "reason": "cables", "owner": "ann", "since_ms": START_MS})),
     });
     let node = evening.node("sg-edge");
@@ -415,7 +415,7 @@ fn overrides_are_notes_and_hide_no_fault() {
     let expected = [
         "info link cn ↔ hk: cn-relay → hk-relay (cordoned) is down, like 1 other link",
         "info node sg-edge: cordoned (ann: cables)",
-        "info path to a from b: pinned to b → c → a (ann: cables)",
+        "info path from a to b: its media is pinned to b → c → a (ann: cables)",
     ];
     assert_eq!(evening.messages(), expected);
 }

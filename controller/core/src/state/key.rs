@@ -170,7 +170,7 @@ impl fmt::Display for Target {
             Target::Cordon(link) => write!(f, "link {link}"),
             Target::Cost(link) => write!(f, "cost of link {link}"),
             Target::Price(link) => write!(f, "price of link {link}"),
-            Target::Pin(from, to) => write!(f, "path to {from} from {to}"),
+            Target::Pin(from, to) => write!(f, "path from {from} to {to}"),
         }
     }
 }
