@@ -13,7 +13,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub enum Progress {
     Done(String),
     Running(String),
-    /// It is done, and the command goes on.
+    /// It is done, and the command continues.
     Continues,
 }
 

@@ -22,7 +22,7 @@ fn each_override_moves_the_streams_of_its_preview() {
                 let is_right = match trial.drained().filter(|_| *is_reattached) {
                     Some((relay, true)) => !taken.contains(relay) && !foreseen.contains(relay),
                     Some((_, false)) => !taken.is_empty() && !foreseen.is_empty(),
-                    // Routing goes on meanwhile: it may move a stream whose two best paths are nearly equal.
+                    // Routing continues meanwhile: it may move a stream whose two best paths are nearly equal.
                     None if foreseen == before => soon == before,
                     None => soon == foreseen || taken == foreseen,
                 };
